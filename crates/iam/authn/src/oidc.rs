@@ -331,7 +331,15 @@ impl CheckedToken {
     ///
     /// `UnknownKey` or `Signature`; `Claim` if a member is duplicated or the tags were left out.
     pub fn verify(self, keys: &JwkSet) -> Result<FederatedIdentity, OidcError> {
-        keys.verify(&self.token.jws)?;
+        self.verify_with(|jws| keys.verify(jws))
+    }
+
+    /// Like [`Self::verify`], for a caller that caches the results of [`JwkSet::verify`].
+    pub fn verify_with(
+        self,
+        verify: impl FnOnce(&Jws) -> Result<(), JwkError>,
+    ) -> Result<FederatedIdentity, OidcError> {
+        verify(&self.token.jws)?;
         if let Duplicate(Some(name)) = self.token.jws.claims()? {
             return Err(OidcError::Claim(format!("The token has the member {name:.128} twice")));
         }

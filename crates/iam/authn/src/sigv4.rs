@@ -300,7 +300,7 @@ pub struct CachedKey {
 }
 
 impl CachedKey {
-    /// Wraps a key that is never cached, such as a session's.
+    /// Wraps a key that [`SigningKeyCache`] never stores, such as a session's.
     pub fn uncached(key: SigningKey) -> Self {
         Self { key, cache_key: None }
     }

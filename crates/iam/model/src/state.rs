@@ -8,6 +8,7 @@ pub(crate) mod arns;
 pub(crate) mod authors;
 mod aws_policies;
 pub(crate) mod caller;
+mod compact;
 pub(crate) mod compliance;
 pub(crate) mod directory;
 mod gateway_domains;
@@ -20,16 +21,23 @@ mod ranges;
 mod records;
 pub(crate) mod resources;
 pub(crate) mod sign_in;
+pub(crate) mod tenant_cache;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use prost::Message;
 use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource, catalog::ServiceDefinitions};
 
-use self::{arns::TrustState, caller::stamps::Stamps, indexes::Indexes, policy_cache::CacheKey};
+use self::{
+    arns::TrustState,
+    caller::stamps::Stamps,
+    compact::{CompactMap, CompactSet, IdMap, Identified},
+    indexes::Indexes,
+    policy_cache::CacheKey,
+};
 use crate::{
     EntityKind, LocalPlacement, Quota, Rejection, ResourceKind,
     record::{
@@ -52,6 +60,18 @@ pub struct Entity<T> {
     pub value: T,
     /// Used as the entity's etag.
     pub revision: u64,
+}
+
+impl Identified for Entity<User> {
+    fn id(&self) -> &str {
+        &self.value.id
+    }
+}
+
+impl Identified for AccessKey {
+    fn id(&self) -> &str {
+        &self.id
+    }
 }
 
 /// A managed policy with its versions.
@@ -94,27 +114,27 @@ impl InlinePolicyState {
     }
 }
 
-type PolicyEdges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
+type PolicyEdges = CompactSet<(EntityKind, Arc<str>, Arc<str>)>;
 
 /// The state of one account.
 #[derive(Clone, Debug)]
 pub struct AccountState {
     id: AccountId,
     pub(crate) account: Option<Account>,
-    pub(crate) users: OrdMap<Arc<str>, Arc<Entity<User>>>,
-    pub(crate) user_ids: OrdMap<Arc<str>, Arc<str>>,
-    pub(crate) groups: OrdMap<Arc<str>, Arc<Entity<Group>>>,
-    pub(crate) roles: OrdMap<Arc<str>, Arc<Entity<Role>>>,
-    pub(crate) role_ids: OrdMap<Arc<str>, Arc<str>>,
-    pub(crate) trusts: OrdMap<Arc<str>, Arc<TrustState>>,
-    pub(crate) policies: OrdMap<Arc<str>, Arc<PolicyState>>,
+    pub(crate) users: CompactMap<Arc<str>, Arc<Entity<User>>>,
+    pub(crate) user_ids: IdMap<Entity<User>>,
+    pub(crate) groups: CompactMap<Arc<str>, Arc<Entity<Group>>>,
+    pub(crate) roles: CompactMap<Arc<str>, Arc<Entity<Role>>>,
+    pub(crate) role_ids: CompactMap<Arc<str>, Arc<str>>,
+    pub(crate) trusts: CompactMap<Arc<str>, Arc<TrustState>>,
+    pub(crate) policies: CompactMap<Arc<str>, Arc<PolicyState>>,
     aws_policies: OrdMap<Arc<str>, Arc<aws_policies::AwsPolicyState>>,
-    pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<InlinePolicyState>>,
+    pub(crate) inline: CompactMap<(EntityKind, Arc<str>, Arc<str>), Arc<InlinePolicyState>>,
     pub(crate) attachments: PolicyEdges,
     /// Pairs of user name and group name.
-    pub(crate) memberships: OrdSet<(Arc<str>, Arc<str>)>,
-    pub(crate) access_keys: OrdMap<Arc<str>, Arc<AccessKey>>,
-    pub(crate) resources: OrdMap<(ResourceKind, Arc<str>), Arc<Entity<Resource>>>,
+    pub(crate) memberships: CompactSet<(Arc<str>, Arc<str>)>,
+    pub(crate) access_keys: IdMap<AccessKey>,
+    pub(crate) resources: CompactMap<(ResourceKind, Arc<str>), Arc<Entity<Resource>>>,
     pub(crate) indexes: Indexes,
     /// The parsed form of the service definitions in `resources`.
     pub(crate) service_definitions: ServiceDefinitions,
@@ -137,19 +157,19 @@ impl AccountState {
         Self {
             id,
             account: None,
-            users: OrdMap::new(),
-            user_ids: OrdMap::new(),
-            groups: OrdMap::new(),
-            roles: OrdMap::new(),
-            role_ids: OrdMap::new(),
-            trusts: OrdMap::new(),
-            policies: OrdMap::new(),
+            users: CompactMap::default(),
+            user_ids: IdMap::default(),
+            groups: CompactMap::default(),
+            roles: CompactMap::default(),
+            role_ids: CompactMap::default(),
+            trusts: CompactMap::default(),
+            policies: CompactMap::default(),
             aws_policies: OrdMap::new(),
-            inline: OrdMap::new(),
-            attachments: OrdSet::new(),
-            memberships: OrdSet::new(),
-            access_keys: OrdMap::new(),
-            resources: OrdMap::new(),
+            inline: CompactMap::default(),
+            attachments: CompactSet::default(),
+            memberships: CompactSet::default(),
+            access_keys: IdMap::default(),
+            resources: CompactMap::default(),
             indexes: Indexes::default(),
             service_definitions: ServiceDefinitions::default(),
             imported: OrdMap::new(),
@@ -395,7 +415,7 @@ impl AccountState {
 
     /// Returns the user with this unique ID.
     pub fn user_by_id(&self, id: &str) -> Option<&User> {
-        Some(&self.user(self.user_ids.get(id)?)?.value)
+        Some(&self.user_ids.get(id)?.value)
     }
 
     /// Returns the user name for a unique ID. This is the inverse of [`Self::user_id`].

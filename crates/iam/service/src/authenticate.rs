@@ -1,6 +1,7 @@
 //! Authenticates signed requests and enforces the caller's permissions.
 
 pub(crate) mod bearer_validity;
+pub(crate) mod cache;
 pub(crate) mod guardrails;
 pub(crate) mod issuer;
 
@@ -8,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use tidegate_authn::{
     AuthnError, CachedKey, ClusterKey, RequestSignature, Secret, Session, SessionError,
-    SessionKind, SessionTag, SigningKey, SigningKeyCache,
+    SessionKind, SessionTag, SigningKey,
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
@@ -18,7 +19,10 @@ use tidegate_model::{
 use tidegate_policy::{Budget, Context, Request, WorkLimit, global_keys};
 use tidegate_replica::GroupId;
 
-use self::bearer_validity::BearerValidity;
+use self::{
+    bearer_validity::BearerValidity,
+    cache::{CredentialCache, VerifiedSession},
+};
 use crate::{CheckLog, Denial, Reason, ServiceError, View, check_caller_status, federation};
 
 /// The work that authorizing an API request may do on a serving thread: a few tens of milliseconds,
@@ -64,13 +68,13 @@ const ISSUED_AHEAD_MILLIS_MAX: u64 = 15 * 60_000;
 
 /// Rejects a session from a clock that was far ahead, which would outlive its duration and escape
 /// session revocations.
-fn check_issue_time(session: &Session, now: UnixMillis) -> Result<(), ServiceError> {
-    if session.issued <= now.0.saturating_add(ISSUED_AHEAD_MILLIS_MAX) {
+fn check_issue_time(issued: u64, now: UnixMillis) -> Result<(), ServiceError> {
+    if issued <= now.0.saturating_add(ISSUED_AHEAD_MILLIS_MAX) {
         return Ok(());
     }
     let message = format!(
         "the session's issue time, {}, is in the future; request a new session",
-        UnixMillis(session.issued)
+        UnixMillis(issued)
     );
     Err(ServiceError::new(Reason::InvalidClientTokenId, message))
 }
@@ -137,16 +141,20 @@ impl From<ServiceError> for AuthenticationError {
 pub fn authenticate(
     view: &View,
     cluster_key: &ClusterKey,
-    cache: &SigningKeyCache,
+    cache: &CredentialCache,
     presented: &RequestSignature,
     now: UnixMillis,
     context: Context,
     verify: impl FnOnce(&SigningKey) -> Result<(), AuthnError>,
 ) -> Result<Caller, AuthenticationError> {
-    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now)?;
+    let Credentials { state, reference, key, new_session } =
+        look_up(view, cluster_key, cache, presented, now)?;
     verify(&key.key).map_err(AuthenticationError::Signature)?;
     let caller = Caller::resolve(view, state, reference, now, context)?;
-    cache.insert(key);
+    cache.signing_keys.insert(key);
+    if let Some(session) = new_session {
+        cache.insert_session(view, cluster_key, presented, *session);
+    }
     Ok(caller)
 }
 
@@ -154,16 +162,20 @@ pub fn authenticate(
 pub fn authenticate_relayed(
     view: &View,
     cluster_key: &ClusterKey,
-    cache: &SigningKeyCache,
+    cache: &CredentialCache,
     presented: &RequestSignature,
     now: UnixMillis,
     verify: impl FnOnce(&SigningKey) -> Result<(), AuthnError>,
 ) -> Result<Caller, AuthenticationError> {
-    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now)?;
+    let Credentials { state, reference, key, new_session } =
+        look_up(view, cluster_key, cache, presented, now)?;
     verify(&key.key).map_err(AuthenticationError::Signature)?;
     let resolved = state.resolve_relayed(&reference, now.0).map_err(ServiceError::from)?;
     let caller = Caller::checked(view, state, reference, resolved, now, Context::default())?;
-    cache.insert(key);
+    cache.signing_keys.insert(key);
+    if let Some(session) = new_session {
+        cache.insert_session(view, cluster_key, presented, *session);
+    }
     Ok(caller)
 }
 
@@ -172,70 +184,101 @@ pub fn authenticate_relayed(
 pub fn revalidate_session_token(
     view: &View,
     cluster_key: &ClusterKey,
-    cache: &SigningKeyCache,
+    cache: &CredentialCache,
     presented: &RequestSignature,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
     look_up(view, cluster_key, cache, presented, now).map(drop)
 }
 
-/// Returns the account, the credentials and the signing key that a signature names. Its errors
-/// reach clients that have proved nothing.
+/// The credentials that a signature names.
+struct Credentials<'v> {
+    state: &'v Arc<AccountState>,
+    reference: CallerRef,
+    key: CachedKey,
+    /// A session to cache once `key` has verified the signature.
+    new_session: Option<Box<VerifiedSession>>,
+}
+
+/// Returns the credentials that a signature names. Its errors reach clients that have proved
+/// nothing.
 fn look_up<'v>(
     view: &'v View,
     cluster_key: &ClusterKey,
-    cache: &SigningKeyCache,
+    cache: &CredentialCache,
     presented: &RequestSignature,
     now: UnixMillis,
-) -> Result<(&'v Arc<AccountState>, CallerRef, CachedKey), ServiceError> {
+) -> Result<Credentials<'v>, ServiceError> {
     let id = &presented.access_key_id;
     let account = view.directory.account_of_key(id).ok_or_else(|| unknown_key_error(id))?;
     // If the account is fenced, the key may be valid; this node just cannot verify it.
     let state = view.find_account(account)?.ok_or_else(|| unknown_key_error(id))?;
-    let (reference, key) = match &presented.session_token {
-        None => {
-            let stored =
-                state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
-            let mut lineage = state.access_key_lineage(&stored.user);
-            lineage.extend(stored.service_account.iter().flat_map(|s| &s.owner_keys).cloned());
-            let key = cache.get(presented, stored.secret_version(), || {
-                let plaintext =
-                    cluster_key.open_secret(id, &stored.sealed_secret).map_err(|e| {
-                        if e.is_unknown_key() {
-                            secret_unavailable(id)
-                        } else {
-                            unknown_key_error(id)
-                        }
-                    })?;
-                String::from_utf8(plaintext).map(Secret::new).map_err(|_| unknown_key_error(id))
-            })?;
-            let kind = if stored.user.is_empty() { caller_kind::ROOT } else { caller_kind::USER };
-            let reference = CallerRef {
-                kind,
-                account: account.as_u64(),
-                access_key: id.clone(),
-                import_id: stored.import_id,
-                lineage,
-                ..CallerRef::default()
-            };
-            (reference, key)
+    if let Some(token) = &presented.session_token {
+        let is_current = |session: &Arc<VerifiedSession>| {
+            let VerifiedSession { reference, issuer_key, .. } = &**session;
+            reference.account == account.as_u64()
+                && now.0 < reference.expires
+                && check_issue_time(reference.issued, now).is_ok()
+                && issuer::is_listed(view, reference, issuer_key)
+        };
+        let credentials = |session: &VerifiedSession| Credentials {
+            state,
+            reference: session.reference.clone(),
+            key: CachedKey::uncached(session.signing_key.clone()),
+            new_session: None,
+        };
+        if let Some(session) = cache.session(cluster_key, presented).filter(is_current) {
+            return Ok(credentials(&session));
         }
-        Some(token) => {
-            let opened = Session::open_with_issuer(cluster_key, token, now.0);
-            let (session, signature) = opened.map_err(|e| match e {
-                SessionError::Expired => ServiceError::new(Reason::ExpiredToken, e.to_string()),
-                _ => ServiceError::new(Reason::InvalidClientTokenId, e.to_string()),
-            })?;
-            if session.access_key_id != *id || session.account != account.as_u64() {
-                return Err(unknown_key_error(id));
-            }
-            check_issue_time(&session, now)?;
-            let issuer = Some(issuer::verify(view, cluster_key.node(), cache, signature.as_ref())?);
-            let key = SigningKey::derive(&session.secret, presented);
-            (CallerRef { issuer, ..caller_ref_from_session(session) }, CachedKey::uncached(key))
-        }
+        let session = open_session(view, cluster_key, cache, presented, token, account, now)?;
+        let found = credentials(&session);
+        return Ok(Credentials { new_session: Some(Box::new(session)), ..found });
+    }
+    let stored = state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
+    let mut lineage = state.access_key_lineage(&stored.user);
+    lineage.extend(stored.service_account.iter().flat_map(|s| &s.owner_keys).cloned());
+    let key = cache.signing_keys.get(presented, stored.secret_version(), || {
+        let plaintext = cluster_key.open_secret(id, &stored.sealed_secret).map_err(|e| {
+            if e.is_unknown_key() { secret_unavailable(id) } else { unknown_key_error(id) }
+        })?;
+        String::from_utf8(plaintext).map(Secret::new).map_err(|_| unknown_key_error(id))
+    })?;
+    let kind = if stored.user.is_empty() { caller_kind::ROOT } else { caller_kind::USER };
+    let reference = CallerRef {
+        kind,
+        account: account.as_u64(),
+        access_key: id.clone(),
+        import_id: stored.import_id,
+        lineage,
+        ..CallerRef::default()
     };
-    Ok((state, reference, key))
+    Ok(Credentials { state, reference, key, new_session: None })
+}
+
+/// Opens the session token of a request for `account`, and verifies its issuer's signature.
+fn open_session(
+    view: &View,
+    cluster_key: &ClusterKey,
+    cache: &CredentialCache,
+    presented: &RequestSignature,
+    token: &str,
+    account: AccountId,
+    now: UnixMillis,
+) -> Result<VerifiedSession, ServiceError> {
+    let opened = Session::open_with_issuer(cluster_key, token, now.0);
+    let (session, signature) = opened.map_err(|e| match e {
+        SessionError::Expired => ServiceError::new(Reason::ExpiredToken, e.to_string()),
+        _ => ServiceError::new(Reason::InvalidClientTokenId, e.to_string()),
+    })?;
+    if session.access_key_id != presented.access_key_id || session.account != account.as_u64() {
+        return Err(unknown_key_error(&presented.access_key_id));
+    }
+    check_issue_time(session.issued, now)?;
+    let (issuer, issuer_key) =
+        issuer::verify(view, cluster_key.node(), &cache.signing_keys, signature.as_ref())?;
+    let signing_key = SigningKey::derive(&session.secret, presented);
+    let reference = CallerRef { issuer: Some(issuer), ..caller_ref_from_session(session) };
+    Ok(VerifiedSession { reference, issuer_key, signing_key })
 }
 
 impl Caller {

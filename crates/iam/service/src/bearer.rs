@@ -9,12 +9,15 @@ use std::sync::Arc;
 use serde_json::Value;
 use tidegate_authn::{CLOCK_SKEW_SECONDS, ClusterKey, JwkSet, Jws};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::CallerRef;
+use tidegate_model::{AccountState, CallerRef};
 use tidegate_policy::Context;
 
 use crate::{
     Caller, Reason, ServiceError, View,
-    authenticate::bearer_validity::{BearerValidity, check_expiry, unknown_key},
+    authenticate::{
+        bearer_validity::{BearerValidity, check_expiry, unknown_key},
+        cache::{CredentialCache, VerifiedBearer},
+    },
     open_caller_token,
 };
 
@@ -27,69 +30,83 @@ fn invalid(problem: &str) -> ServiceError {
     ServiceError::new(Reason::InvalidClientTokenId, format!("the bearer token {problem}"))
 }
 
-/// A token whose audience and lifetime are valid, but whose signature has not been verified.
-#[derive(Debug)]
-pub struct BearerToken {
-    jws: Jws,
-    reference: CallerRef,
-    validity: BearerValidity,
+/// Verifies a token for `audience`, and returns its principal with the condition keys `context`.
+///
+/// # Errors
+/// `InvalidClientTokenId` if the token is invalid, the issuer is disabled or the credentials that
+/// requested the token are no longer valid; `ExpiredToken`; `Quarantined`; `SessionRevoked`;
+/// `AccountFenced`.
+pub fn authenticate_bearer(
+    view: &View,
+    key: &ClusterKey,
+    cache: &CredentialCache,
+    token: &str,
+    audience: &str,
+    now: UnixMillis,
+    context: Context,
+) -> Result<Caller, ServiceError> {
+    let cached = cache.bearer(key, token, audience);
+    let bearer = if let Some(bearer) = cached.filter(|bearer| is_current(bearer, view, now)) {
+        bearer
+    } else {
+        let bearer = Arc::new(verify(view, key, token, audience, now)?);
+        cache.insert_bearer(view, key, token, audience, Arc::clone(&bearer));
+        bearer
+    };
+    let state = account_of(view, &bearer.reference)?;
+    let caller = Caller::resolve(view, state, bearer.reference.clone(), now, context)?;
+    Ok(Caller { bearer: Some(Arc::clone(&bearer.validity)), ..caller })
 }
 
-impl BearerToken {
-    /// Parses a token and validates its claims.
-    ///
-    /// # Errors
-    /// `ExpiredToken`; `InvalidClientTokenId` for any other problem.
-    pub fn parse(
-        token: &str,
-        audience: &str,
-        key: &ClusterKey,
-        now: UnixMillis,
-    ) -> Result<Self, ServiceError> {
-        let malformed = |_| invalid("is not a valid JSON Web Token");
-        let jws = Jws::parse(token).map_err(malformed)?;
-        let claims: Value = jws.claims().map_err(malformed)?;
-        let reference = claims
-            .get(STS_CLAIM)
-            .and_then(|claim| open_caller_token(claim.get(CALLER_CLAIM)?.as_str()?, key))
-            .ok_or_else(|| invalid("was not issued by this cluster"))?;
-        let expires = check_claims(&claims, audience, now)?;
-        let validity =
-            BearerValidity { expires, algorithm: jws.algorithm.name(), key_id: jws.key_id.clone() };
-        Ok(Self { jws, reference, validity })
-    }
-
-    /// Returns true if the public key `jwk` verifies the token's signature.
-    pub fn is_signed_by(&self, jwk: &str) -> bool {
-        let keys = JwkSet::parse(format!(r#"{{"keys":[{jwk}]}}"#).as_bytes());
-        keys.is_some_and(|keys| keys.verify(&self.jws).is_ok())
-    }
-
-    /// Returns the token's principal. `is_signed_by` is [`Self::is_signed_by`], or a cache of it.
-    ///
-    /// # Errors
-    /// `InvalidClientTokenId` if the signature is invalid, the issuer is disabled or the
-    /// credentials that requested the token are no longer valid; `Quarantined`; `SessionRevoked`;
-    /// `AccountFenced`.
-    pub fn authenticate(
-        &self,
-        view: &View,
-        is_signed_by: impl FnOnce(&str) -> bool,
-        now: UnixMillis,
-        context: Context,
-    ) -> Result<Caller, ServiceError> {
-        let account = AccountId::from_u64(self.reference.account).map_err(|_| unknown_key())?;
-        let state = view.find_account(account)?.ok_or_else(unknown_key)?;
-        if !is_signed_by(&self.validity.signing_key(state).ok_or_else(unknown_key)?.jwk) {
-            return Err(invalid("has an invalid signature"));
-        }
-        let caller = Caller::resolve(view, state, self.reference.clone(), now, context)?;
-        Ok(Caller { bearer: Some(Arc::new(self.validity.clone())), ..caller })
-    }
+fn account_of<'v>(
+    view: &'v View,
+    reference: &CallerRef,
+) -> Result<&'v Arc<AccountState>, ServiceError> {
+    let account = AccountId::from_u64(reference.account).map_err(|_| unknown_key())?;
+    view.find_account(account)?.ok_or_else(unknown_key)
 }
 
-/// Returns the expiry in seconds since the Unix epoch, if the claims are valid.
-fn check_claims(claims: &Value, audience: &str, now: UnixMillis) -> Result<u64, ServiceError> {
+/// Returns true if [`verify`] would accept the token again.
+fn is_current(bearer: &VerifiedBearer, view: &View, now: UnixMillis) -> bool {
+    let state = account_of(view, &bearer.reference).ok();
+    let key = state.and_then(|state| bearer.validity.signing_key(state));
+    key.is_some_and(|key| key.jwk == bearer.jwk)
+        && check_lifetime(bearer.issued, bearer.validity.expires, now).is_ok()
+}
+
+/// Validates a token's claims, and verifies its signature with the account's current key.
+fn verify(
+    view: &View,
+    key: &ClusterKey,
+    token: &str,
+    audience: &str,
+    now: UnixMillis,
+) -> Result<VerifiedBearer, ServiceError> {
+    let malformed = |_| invalid("is not a valid JSON Web Token");
+    let jws = Jws::parse(token).map_err(malformed)?;
+    let claims: Value = jws.claims().map_err(malformed)?;
+    let reference = claims
+        .get(STS_CLAIM)
+        .and_then(|claim| open_caller_token(claim.get(CALLER_CLAIM)?.as_str()?, key))
+        .ok_or_else(|| invalid("was not issued by this cluster"))?;
+    let (issued, expires) = check_claims(&claims, audience, now)?;
+    let validity =
+        BearerValidity { expires, algorithm: jws.algorithm.name(), key_id: jws.key_id.clone() };
+    let state = account_of(view, &reference)?;
+    let jwk = validity.signing_key(state).ok_or_else(unknown_key)?.jwk.clone();
+    let keys = JwkSet::parse(format!(r#"{{"keys":[{jwk}]}}"#).as_bytes());
+    if keys.is_none_or(|keys| keys.verify(&jws).is_err()) {
+        return Err(invalid("has an invalid signature"));
+    }
+    Ok(VerifiedBearer { reference, issued, validity: Arc::new(validity), jwk })
+}
+
+/// Returns the issue time and the expiry in seconds since the Unix epoch, if the claims are valid.
+fn check_claims(
+    claims: &Value,
+    audience: &str,
+    now: UnixMillis,
+) -> Result<(u64, u64), ServiceError> {
     let has_audience = match claims.get("aud") {
         Some(Value::String(one)) => one == audience,
         Some(Value::Array(many)) => many.iter().any(|one| one.as_str() == Some(audience)),
@@ -101,11 +118,16 @@ fn check_claims(claims: &Value, audience: &str, now: UnixMillis) -> Result<u64, 
     let seconds = |name: &str| claims.get(name).and_then(Value::as_u64);
     let (issued, expires) =
         seconds("iat").zip(seconds("exp")).ok_or_else(|| invalid("has no lifetime"))?;
+    check_lifetime(issued, expires, now)?;
+    Ok((issued, expires))
+}
+
+fn check_lifetime(issued: u64, expires: u64, now: UnixMillis) -> Result<(), ServiceError> {
     check_expiry(expires, now)?;
     if issued > now.0 / 1000 + CLOCK_SKEW_SECONDS {
         return Err(invalid("was issued in the future"));
     }
-    Ok(expires)
+    Ok(())
 }
 
 #[cfg(test)]

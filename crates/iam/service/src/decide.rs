@@ -37,6 +37,7 @@ pub use self::{
     plan::{Plan, plan_resources},
     principal::check_can_query,
     registered::ANONYMOUS,
+    supplied::supplied_policy_steps,
     web_identity::{ProviderKeys, WebIdentity},
 };
 use self::{
@@ -394,7 +395,7 @@ fn evaluation<'a>(
     }
     let registered = registered::find(view, caller, request)?;
     let resource_owner = supplied::owner(caller, &action, request, registered)?;
-    let resource_policy = supplied::policy(&action, request, registered, budget)?;
+    let resource_policy = supplied::policy(view, caller, &action, request, registered, budget)?;
     let own_credentials = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
     Ok(Evaluation {
         view,

@@ -161,8 +161,7 @@ fn trust_context(
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
     add_session_context_keys(&mut context, &tags, &identity.transitive_tag_keys, source);
-    // The request's own value for a key stays valid, whatever the provider claims. Check that
-    // before the claims are added, because a look-up scans the whole context.
+    // The request's own value for a key stays valid, whatever the provider claims.
     let is_unset = |key: &str| context.get(key).is_none();
     let mut unknown: Vec<&str> =
         identity.claims.unknown_keys().filter(|key| is_unset(key)).collect();

@@ -43,10 +43,11 @@ mod trusted;
 mod view;
 
 pub use authenticate::{
-    AuthenticationError, Caller, authenticate, authenticate_relayed, check, check_in,
-    check_permissions, guardrails::guardrails, revalidate_session_token, unknown_key_error,
+    AuthenticationError, Caller, authenticate, authenticate_relayed, cache::CredentialCache, check,
+    check_in, check_permissions, guardrails::guardrails, revalidate_session_token,
+    unknown_key_error,
 };
-pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
+pub use bearer::{CALLER_CLAIM, STS_CLAIM, authenticate_bearer};
 pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck, StepMeter};
 pub use claims::{awaits_import, claim_validator, is_spent_quarantine};
@@ -56,6 +57,7 @@ pub use decide::{
     BucketAction, DetailLevel, ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity,
     check_can_query, check_gateway_key, decide, decide_for_gateway, decide_visibility,
     default_context_keys, detail_level, explain_request, other_account, plan_resources, predict,
+    supplied_policy_steps,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};

@@ -85,7 +85,7 @@ pub fn open(
 ) -> Result<Session, ServiceError> {
     let (session, signature) = Session::open_with_issuer(key, token, 0)
         .map_err(|e| ServiceError::new(Reason::InvalidClientTokenId, e.to_string()))?;
-    let issuer = Some(issuer::verify(view, key.node(), cache, signature.as_ref())?);
+    let issuer = Some(issuer::verify(view, key.node(), cache, signature.as_ref())?.0);
     issuer::check(view, &CallerRef { issuer, ..caller_ref_from_session(session.clone()) })?;
     Ok(session)
 }

@@ -16,6 +16,9 @@ use crate::{
     wildcard::is_arn,
 };
 
+/// Up to this many policy values are searched linearly.
+const LINEAR_SCAN_MAX: usize = 16;
+
 /// A compiled condition.
 #[derive(Clone, Debug)]
 pub struct Condition {
@@ -30,6 +33,8 @@ pub struct Condition {
     depends_on_rules: bool,
     /// The cost of comparing one request value with all policy values, excluding wildcard matching.
     steps_per_value: usize,
+    /// The result of [`PolicyValues::sorted_literals`].
+    sorted_literals: Box<[usize]>,
 }
 
 /// The policy values, parsed as the operator's type.
@@ -95,6 +100,23 @@ impl PolicyValues {
         }
     }
 
+    /// Returns the text of the value at `position`, unless it has variables.
+    fn literal(&self, position: usize) -> Option<&str> {
+        self.templates().get(position)?.as_plain()
+    }
+
+    /// Returns the positions of the values in the order of their text, if there are many and a
+    /// request value must equal one of them. Otherwise returns none.
+    fn sorted_literals(&self) -> Box<[usize]> {
+        let Self::Equals(list) = self else { return Box::default() };
+        if list.len() <= LINEAR_SCAN_MAX || list.iter().any(|value| value.as_plain().is_none()) {
+            return Box::default();
+        }
+        let mut positions: Box<[usize]> = (0..list.len()).collect();
+        positions.sort_unstable_by_key(|position| self.literal(*position));
+        positions
+    }
+
     fn new(entry: &ConditionEntry, variables: bool, rules: Rules) -> Self {
         let values = &entry.values;
         let texts = || -> Box<[Template]> {
@@ -158,6 +180,7 @@ impl Condition {
             operator: entry.operator,
             key: Key::new(&entry.key),
             delimiters: SubjectDelimiters::new(expected.templates().iter().chain(strict_templates)),
+            sorted_literals: expected.sorted_literals(),
             expected,
             strict,
             depends_on_rules,
@@ -378,6 +401,10 @@ impl Condition {
                     templates.iter().any(|w| w.like_ignoring_case(actual, request, rules));
                 let exactly = || templates.iter().any(|w| w.like(actual, request, rules));
                 tag_key_truth(request, ignoring_case, exactly)
+            }
+            PolicyValues::Equals(_) if !self.sorted_literals.is_empty() => {
+                let literal = |position: &usize| self.expected.literal(*position);
+                self.sorted_literals.binary_search_by_key(&Some(actual), literal).is_ok().into()
             }
             PolicyValues::Equals(_) => templates.iter().any(|w| w.equals(actual, request)).into(),
             PolicyValues::EqualsIgnoringCase(_) => {

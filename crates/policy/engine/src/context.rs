@@ -2,13 +2,12 @@
 //!
 //! As in AWS, values are untyped strings. A condition's operator determines how they are parsed.
 
+mod entries;
 mod supplied;
 
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
-use self::supplied::Supplied;
+use self::{entries::Entries, supplied::Supplied};
 use crate::{ProviderClaims, catalog, global_keys};
 
 /// The value or values of a condition key. Numbers, booleans and dates use policy syntax.
@@ -95,7 +94,7 @@ pub struct UnknownKeys {
 /// contexts are stored inline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
-    entries: SmallVec<(Box<str>, Value), 4>,
+    entries: Entries,
     /// Whether these entries override keys derived from the principal and resource. Simulation
     /// only.
     overrides: bool,
@@ -124,23 +123,18 @@ fn is_reserved(key: &str) -> bool {
 impl Context {
     /// Sets `key`, replacing any previous value.
     pub fn insert(&mut self, key: &str, value: impl Into<Value>) {
-        let value = value.into();
         self.tag_variants.retain(|(k, _)| !k.eq_ignore_ascii_case(key));
         if let Some(supplied) = &mut self.supplied {
-            supplied.lists.retain(|k| !k.eq_ignore_ascii_case(key));
+            supplied.lists.remove(key.to_ascii_lowercase().as_str());
         }
-        match self.entries.iter_mut().find(|(k, _)| k.eq_ignore_ascii_case(key)) {
-            Some((_, old)) => *old = value,
-            None => self.entries.push((key.to_ascii_lowercase().into(), value)),
-        }
+        self.entries.insert(key, value.into());
     }
 
     /// Like [`Self::insert`], but keeps every value of a request or resource tag. Tags such as
     /// `Env` and `env` have the same condition key. If they give a condition different results, the
     /// condition triggers a deny and does not satisfy an allow.
     pub fn add(&mut self, key: &str, value: impl Into<Value>) {
-        let is_variant =
-            self.entries.iter().any(|(k, _)| k.eq_ignore_ascii_case(key)) && Self::is_tag_key(key);
+        let is_variant = Self::is_tag_key(key) && self.entries.get(key).is_some();
         match value.into() {
             Value::One(value) if is_variant => {
                 if self.get(key).is_none_or(|first| !first.as_slice().contains(&value)) {
@@ -220,22 +214,19 @@ impl Context {
         }
     }
 
-    /// Sets keys as [`Self::insert_claim`] does, in time that is linear in their number. They must
-    /// differ from each other in more than case. Returns the keys that were ignored.
+    /// Sets keys as [`Self::insert_claim`] does. Returns the keys that were ignored.
     pub fn insert_claims<'k>(
         &mut self,
         claims: impl Iterator<Item = (&'k str, Value)>,
     ) -> Vec<&'k str> {
-        let mut accepted = Vec::new();
         let mut ignored = Vec::new();
         for (key, value) in claims {
             if is_reserved(key) || self.get(key).is_some() {
                 ignored.push(key);
             } else {
-                accepted.push((key.to_ascii_lowercase().into(), value));
+                self.entries.insert(key, value);
             }
         }
-        self.entries.extend(accepted);
         ignored
     }
 
@@ -249,7 +240,7 @@ impl Context {
     /// Removes the entries whose lowercase key `keep` rejects. Entries added with
     /// [`Self::with_fallback`] are not affected.
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
-        self.entries.retain(|(key, _)| keep(key));
+        self.entries.retain(&keep);
         self.tag_variants.retain(|(key, _)| keep(key));
     }
 
@@ -258,26 +249,27 @@ impl Context {
     pub(crate) fn select(&self, keep: impl Fn(&str) -> bool) -> Option<Self> {
         let mut selected = Self::default();
         for context in core::iter::successors(Some(self), |context| context.fallback.as_deref()) {
-            for (key, value) in &context.entries {
+            for (key, value) in context.entries.as_slice() {
                 if keep(key) && selected.get_lower(key).is_none() {
-                    selected.entries.push((key.clone(), value.clone()));
+                    selected.entries.insert(key, value.clone());
                 }
             }
         }
-        (!selected.entries.is_empty()).then_some(selected)
+        (!selected.entries.as_slice().is_empty()).then_some(selected)
     }
 
-    /// Returns the steps that looking up a key takes.
+    /// Returns the steps that looking up a key is charged. They are those of a linear search, and
+    /// only a new apply version can change them.
     pub(crate) fn lookup_cost(&self) -> usize {
         let supplied = self.supplied.as_ref().map_or(0, |s| s.lists.len() + s.principal_tags.len());
-        2 * (self.entries.len() + self.tag_variants.len() + supplied) + 16
+        2 * (self.entries.as_slice().len() + self.tag_variants.len() + supplied) + 16
     }
 
     /// Returns the steps that cloning the context takes.
     pub(crate) fn clone_cost(&self) -> usize {
-        let values = self.entries.iter().flat_map(|(_, value)| value.as_slice());
+        let values = self.entries.as_slice().iter().flat_map(|(_, value)| value.as_slice());
         let values = values.chain(self.tag_variants.iter().map(|(_, value)| value));
-        values.map(|value| value.len() / 8 + 64).sum::<usize>() + 64 * self.entries.len()
+        values.map(|value| value.len() / 8 + 64).sum::<usize>() + 64 * self.entries.as_slice().len()
     }
 
     /// Marks the request's tags as IAM tags, whose keys are treated according to `case`.
@@ -299,14 +291,12 @@ impl Context {
 
     /// Returns the values of `key`, or `None` if it is absent.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        let own = self.entries.iter().find(|(k, _)| k.eq_ignore_ascii_case(key)).map(|(_, v)| v);
-        own.or_else(|| self.fallback.as_ref()?.get(key))
+        self.entries.get(key).or_else(|| self.fallback.as_ref()?.get(key))
     }
 
     /// Like `get`, for a key that is already lowercase.
     pub(crate) fn get_lower(&self, key: &str) -> Option<&Value> {
-        let own = self.entries.iter().find(|(k, _)| **k == *key).map(|(_, v)| v);
-        own.or_else(|| self.fallback.as_ref()?.get_lower(key))
+        self.entries.get_lower(key).or_else(|| self.fallback.as_ref()?.get_lower(key))
     }
 
     /// Makes the entries override keys derived from the principal and resource. Only for
@@ -326,16 +316,17 @@ impl Context {
     /// occurs more than once.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         core::iter::successors(Some(self), |context| context.fallback.as_deref())
-            .flat_map(|context| context.entries.iter().map(|(key, _)| &**key))
+            .flat_map(|context| context.entries.as_slice().iter().map(|(key, _)| &**key))
     }
 
     /// Iterates over the lowercase keys and their values in insertion order, followed by the
     /// fallback entries.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
-        let mut all: Vec<(&str, &Value)> = self.entries.iter().map(|(k, v)| (&**k, v)).collect();
+        let mut all: Vec<(&str, &Value)> =
+            self.entries.as_slice().iter().map(|(k, v)| (&**k, v)).collect();
         let mut fallback = self.fallback.as_deref();
         while let Some(context) = fallback {
-            for (key, value) in &context.entries {
+            for (key, value) in context.entries.as_slice() {
                 if all.iter().all(|(known, _)| **known != **key) {
                     all.push((key, value));
                 }

@@ -14,7 +14,7 @@ use crate::{
 /// Keys derived from the principal, its session or the resource are never read from the request
 /// context, so the context cannot be used for impersonation. The exception is resource keys in a
 /// request without resource attributes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Key {
     PrincipalArn,

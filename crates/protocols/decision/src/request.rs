@@ -1,6 +1,6 @@
 //! An authorization request as a client sends it, and its validation.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_authn::{ClusterKey, IdentityToken};
 use tidegate_base::AccountId;
@@ -16,10 +16,12 @@ use tidegate_service::{
 
 /// The work that a request may do on a serving thread: about a millisecond.
 pub const INLINE_STEPS: u64 = 1_000_000;
-/// Condition keys in one request. Building a context takes quadratic time.
+/// Condition keys in one request.
 const CONTEXT_KEYS_MAX: usize = 512;
 /// The fixed cost of a request, in steps of a [`Budget`].
 const REQUEST_STEPS: usize = 1_000;
+/// The cost of validating and storing one condition key.
+const KEY_STEPS: usize = 500;
 /// The cost of decoding a web identity token.
 const TOKEN_STEPS_PER_BYTE: usize = 20;
 /// How much of an invalid value an error message repeats.
@@ -87,7 +89,7 @@ impl AuthorizationRequest {
             let message = format!("{keys} condition keys exceed the limit of {CONTEXT_KEYS_MAX}");
             return Err(ServiceError::new(Reason::TooLarge, message));
         }
-        budget.spend(REQUEST_STEPS + 4 * keys * keys);
+        budget.spend(REQUEST_STEPS + KEY_STEPS * keys);
         budget.check()?;
         let mut context = Context::default().with_fallback(Arc::clone(global_keys));
         for (name, values) in &self.context {
@@ -169,11 +171,15 @@ impl AuthorizationRequest {
     /// Rejects an entry that would hide an earlier one from the policies. Only tags can repeat a
     /// key, because [`Context::add`] keeps all of their values.
     fn check_repeated_keys(&self) -> Result<(), ServiceError> {
-        for (index, (name, values)) in self.context.iter().enumerate() {
+        if self.context.len() < 2 {
+            return Ok(());
+        }
+        let mut latest = BTreeMap::new();
+        for (name, values) in &self.context {
             // The previous entry for this key has been compared with the ones before it.
-            let mut earlier = self.context.iter().take(index);
-            let previous = earlier.rfind(|(other, _)| other.eq_ignore_ascii_case(name));
-            let Some((_, previous_values)) = previous else { continue };
+            let Some(previous_values) = latest.insert(name.to_ascii_lowercase(), values) else {
+                continue;
+            };
             let are_tags =
                 Context::is_tag_key(name) && values.len() == 1 && previous_values.len() == 1;
             if !are_tags && previous_values != values {
@@ -206,7 +212,8 @@ impl AuthorizationRequest {
         })?;
         let requester = token.nested_string(STS_CLAIM, CALLER_CLAIM);
         let requester = requester.and_then(|text| open_caller_token(text, key)).map(Box::new);
-        Ok(Some(WebIdentity { token: Box::new(token), requester, keys: None }))
+        let text = self.web_identity_token.as_str();
+        Ok(Some(WebIdentity { text, token: Box::new(token), requester, keys: None }))
     }
 }
 

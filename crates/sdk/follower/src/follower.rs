@@ -65,7 +65,7 @@ pub struct Status {
 
 impl Follower {
     /// Decides a request in this process. It does no I/O, needs no async runtime, and gives up
-    /// after about a millisecond of evaluation.
+    /// after about a millisecond of evaluation, plus 0.2 ms for each KB of a supplied policy.
     ///
     /// # Errors
     ///

@@ -8,6 +8,7 @@ use tidegate_policy::{Budget, WorkLimit, catalog};
 use tidegate_proto::{common::v1::consistency::Mode, decision::v1::AuthorizationRequest};
 use tidegate_service::{
     AuthorizationResponse, default_context_keys, detail_level, follower::NeedsNode,
+    supplied_policy_steps,
 };
 
 use crate::{
@@ -92,12 +93,14 @@ impl<'a> Decider<'a> {
     }
 
     /// Decides one request with about a millisecond of work at most, and adds that to `steps`.
+    /// Compiling a supplied policy comes on top, or a large one would never reach the cache.
     pub(crate) fn decide(
         &self,
         request: &AuthorizationRequest,
         steps: &mut u64,
     ) -> Result<AuthorizationResponse, DecideError> {
-        let limit = WorkLimit::new(INLINE_STEPS);
+        let compilation = supplied_policy_steps(&request.resource_policy) as u64;
+        let limit = WorkLimit::new(INLINE_STEPS + compilation);
         let result = self.evaluate(request, limit.budget());
         limit.budget().check().map_err(|_| TOO_EXPENSIVE)?;
         *steps += limit.spent();

@@ -144,7 +144,7 @@ pub async fn verify_signature(
     let attempt = || {
         let (view, context) = (head.load_view(cluster), condition_keys(api, head, region));
         let cluster_key = cluster.cluster_key();
-        authenticate(&view, cluster_key, &api.signing_keys, presented, now, context, verify)
+        authenticate(&view, cluster_key, &api.credentials, presented, now, context, verify)
             .map(Box::new)
     };
     let caller = match attempt() {

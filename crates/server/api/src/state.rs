@@ -3,12 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use tidegate_audit_log::AuditLog;
-use tidegate_authn::{SigningKeyCache, VerifiedSignatures};
 use tidegate_base::{AccountId, Tenancy};
 use tidegate_cluster::Cluster;
 use tidegate_controllers::Controllers;
 use tidegate_net::tls::TlsError;
-use tidegate_service::{Caller, Reason, ServiceError, paying_account};
+use tidegate_service::{Caller, CredentialCache, Reason, ServiceError, paying_account};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
@@ -29,11 +28,11 @@ pub struct Api {
     pub audit_log: Arc<AuditLog>,
     /// Concurrency limits and work queues.
     pub limits: Limits,
-    /// Derived Signature Version 4 signing keys.
-    pub signing_keys: SigningKeyCache,
-    /// The signing keys of gateways' clients. They choose the region and service, and so could
+    /// Derived Signature Version 4 signing keys, and verified tokens.
+    pub credentials: CredentialCache,
+    /// The same for gateways' clients. They choose the region and service, and so could
     /// evict all other keys from a shared cache.
-    pub(crate) relayed_signing_keys: SigningKeyCache,
+    pub(crate) relayed_credentials: CredentialCache,
     /// The public keys of OIDC providers.
     pub(crate) jwks: JwksCache,
     /// The condition keys that all requests in the current second share.
@@ -50,8 +49,6 @@ pub struct Api {
     pub dummy_keys: DummyKeys,
     /// Set only by `tidegate serve`.
     pub serve_status: OnceLock<Arc<ServeStatus>>,
-    /// The bearer tokens whose signatures have been verified.
-    pub(crate) bearer_signatures: VerifiedSignatures,
     pub(crate) recovery_challenge: Challenge,
     is_draining: watch::Sender<bool>,
     is_shut_down: watch::Sender<bool>,
@@ -69,8 +66,8 @@ impl Api {
     ) -> Result<Self, TlsError> {
         Ok(Self {
             limits: Limits::new(&cluster),
-            signing_keys: SigningKeyCache::default(),
-            relayed_signing_keys: SigningKeyCache::default(),
+            credentials: CredentialCache::default(),
+            relayed_credentials: CredentialCache::default(),
             jwks: JwksCache::new(
                 &cluster.config.federation,
                 &cluster.config.proxy,
@@ -85,7 +82,6 @@ impl Api {
             history: OnceLock::new(),
             dummy_keys: OnceLock::new(),
             serve_status: OnceLock::new(),
-            bearer_signatures: VerifiedSignatures::default(),
             recovery_challenge: Challenge::default(),
             is_draining: watch::Sender::new(false),
             is_shut_down: watch::Sender::new(false),

@@ -212,8 +212,7 @@ impl AccountState {
 
     /// Returns the current ARN for a unique ID, or `None` if no principal in this account has it.
     pub fn name_of_principal(&self, id: &str) -> Option<String> {
-        if let Some(name) = self.user_ids.get(id) {
-            let user = &self.users.get(name)?.value;
+        if let Some(user) = self.user_by_id(id) {
             return Some(self.arn(EntityKind::User, &user.path, &user.name));
         }
         let (id, session) = id.split_once(':').map_or((id, None), |(id, s)| (id, Some(s)));

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_base::UnixMillis;
+use tidegate_base::{TenantPart, UnixMillis};
 use tidegate_policy::{
     CompiledPolicy, PolicyKind, PolicySet, PolicySource, Principal, SessionContext,
 };
@@ -23,7 +23,7 @@ use self::{
     stamps::Slot,
 };
 use crate::{
-    AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResolvedCaller,
+    AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResolvedCaller, TenantCache,
     record::{
         AccessKey, Tag,
         caller::caller_kind,
@@ -31,6 +31,12 @@ use crate::{
     },
     validate::compile_policy,
 };
+
+/// Estimated size of the cached session policies.
+const SESSION_POLICY_BYTES_MAX: usize = 8 << 20;
+
+static SESSION_POLICIES: LazyLock<TenantCache<Arc<CompiledPolicy>>> =
+    LazyLock::new(|| TenantCache::new(SESSION_POLICY_BYTES_MAX));
 
 fn invalid_token(access_key: &str) -> Rejection {
     let truncated: String = access_key.chars().take(24).collect();
@@ -87,7 +93,16 @@ fn compile_session_policies(
         if let Some(managed) = account.canonical_aws_policy(text) {
             return managed.compiled();
         }
-        compile_policy(text, PolicyKind::Session, PolicySource::Session(n))
+        let (scope, position) = (account.cache_scope(), n.to_string());
+        let key = [position.as_str(), text.as_str()];
+        SESSION_POLICIES.get(scope, &key).or_else(|| {
+            let policy = compile_policy(text, PolicyKind::Session, PolicySource::Session(n))?;
+            // Only the directory knows an account's sponsor, so each account has its own share.
+            let holder = TenantPart::Sponsor(account.id().as_u64());
+            let bytes = policy.estimated_bytes();
+            SESSION_POLICIES.insert(holder, scope, &key, Arc::clone(&policy), bytes);
+            Some(policy)
+        })
     };
     texts.iter().enumerate().map(compile).collect()
 }
@@ -95,12 +110,23 @@ fn compile_session_policies(
 /// Returns the identity policy of a federated session issued by the root user, which has no
 /// policies of its own.
 fn allow_everything() -> Option<Arc<CompiledPolicy>> {
-    let text =
-        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    compile_policy(text, PolicyKind::Identity, PolicySource::Session(usize::MAX))
+    static POLICY: LazyLock<Option<Arc<CompiledPolicy>>> = LazyLock::new(|| {
+        let text = concat!(
+            r#"{"Version":"2012-10-17","#,
+            r#""Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#,
+        );
+        compile_policy(text, PolicyKind::Identity, PolicySource::Session(usize::MAX))
+    });
+    POLICY.clone()
 }
 
 impl AccountState {
+    /// Returns the scope for this account's entries in a [`TenantCache`]. Later versions of this
+    /// state share it, and no other account in the process does.
+    pub fn cache_scope(&self) -> u64 {
+        self.stamps.origin
+    }
+
     /// Returns `true` if the caller's session predates this account, which means that it was issued
     /// by a deleted account with the same ID.
     pub fn is_from_deleted_account(&self, caller: &CallerRef) -> bool {
@@ -324,7 +350,10 @@ impl AccountState {
 
     /// Resolves a user by unique ID. An empty ID means the root user.
     fn resolve_user_by_id(&self, id: &str) -> Option<Arc<ResolvedCaller>> {
-        if id.is_empty() { Some(self.root()) } else { self.resolve_user(self.user_ids.get(id)?) }
+        if id.is_empty() {
+            return Some(self.root());
+        }
+        self.resolve_user(&self.user_by_id(id)?.name.to_ascii_lowercase())
     }
 
     fn user_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {

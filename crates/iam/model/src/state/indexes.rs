@@ -3,9 +3,11 @@
 use core::cmp::Ordering;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
-
-use super::{PolicyEdges, resources::sealed_header};
+use super::{
+    PolicyEdges,
+    compact::{CompactMap, CompactSet},
+    resources::sealed_header,
+};
 use crate::{EntityKind, ResourceKind, record::AccessKey};
 
 /// Data that is derived from an account's records. Names are lowercase.
@@ -22,15 +24,15 @@ pub(crate) struct Indexes {
     /// Number of times that inline policies name each domain of a gateway.
     pub(crate) inline_domains: Counts<String>,
     /// Names of the users whose status was ever changed.
-    pub(crate) users_with_status: OrdSet<Arc<str>>,
+    pub(crate) users_with_status: CompactSet<Arc<str>>,
     /// Pairs of user name and MFA device name.
-    pub(crate) mfa_devices: OrdSet<(Arc<str>, Arc<str>)>,
+    pub(crate) mfa_devices: CompactSet<(Arc<str>, Arc<str>)>,
     pub(crate) resource_counts: Counts<ResourceKind>,
     /// Number of access keys with each [`sealed_header`].
     pub(crate) sealed_headers: Counts<Vec<u8>>,
     /// Number of access keys that have an inactivity warning.
     pub(crate) warned_keys: usize,
-    keys_by_user: OrdSet<KeyByUser>,
+    keys_by_user: CompactSet<KeyByUser>,
 }
 
 impl Indexes {
@@ -78,11 +80,11 @@ impl PartialOrd for KeyByUser {
 
 /// A map from a name to a non-empty ordered set.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct MultiMap<V: Ord>(pub(crate) OrdMap<Arc<str>, OrdSet<V>>);
+pub(crate) struct MultiMap<V: Ord>(pub(crate) CompactMap<Arc<str>, CompactSet<V>>);
 
 impl<V: Ord> Default for MultiMap<V> {
     fn default() -> Self {
-        Self(OrdMap::new())
+        Self(CompactMap::default())
     }
 }
 
@@ -90,7 +92,7 @@ impl<V: Ord + Clone> MultiMap<V> {
     /// Adds a value, and returns the map's copy of `key` for the caller to share.
     pub(super) fn insert(&mut self, key: &str, value: V) -> Arc<str> {
         let key = shared_key(&self.0, key);
-        self.0.entry(Arc::clone(&key)).or_default().insert(value);
+        self.0.update(Arc::clone(&key), |values| values.insert(value));
         key
     }
 
@@ -103,27 +105,27 @@ impl<V: Ord + Clone> MultiMap<V> {
     }
 
     pub(crate) fn get<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a V> + use<'a, V> {
-        self.0.get(key).into_iter().flatten()
+        self.0.get(key).into_iter().flat_map(CompactSet::iter)
     }
 
     pub(crate) fn count(&self, key: &str) -> usize {
-        self.0.get(key).map_or(0, OrdSet::len)
+        self.0.get(key).map_or(0, CompactSet::len)
     }
 }
 
 /// The number of occurrences of each key. Keys without any are absent.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Counts<K: Ord>(pub(crate) OrdMap<K, usize>);
+pub(crate) struct Counts<K: Ord>(pub(crate) CompactMap<K, usize>);
 
 impl<K: Ord> Default for Counts<K> {
     fn default() -> Self {
-        Self(OrdMap::new())
+        Self(CompactMap::default())
     }
 }
 
 impl<K: Ord + Clone> Counts<K> {
     pub(super) fn increment(&mut self, key: K) {
-        *self.0.entry(key).or_default() += 1;
+        self.0.update(key, |count| *count += 1);
     }
 
     pub(super) fn decrement(&mut self, key: &K) {
@@ -135,6 +137,6 @@ impl<K: Ord + Clone> Counts<K> {
 }
 
 /// Returns the map's copy of `key` if it has one, so that the name is stored only once.
-pub(super) fn shared_key<V>(map: &OrdMap<Arc<str>, V>, key: &str) -> Arc<str> {
+pub(super) fn shared_key<V>(map: &CompactMap<Arc<str>, V>, key: &str) -> Arc<str> {
     map.get_key_value(key).map_or_else(|| key.into(), |(key, _)| Arc::clone(key))
 }

@@ -1,22 +1,19 @@
 //! Iterators that start in the middle of a collection, so that a page of a list costs only its own
 //! size. Every `start` is inclusive and lowercase; an empty one selects the whole collection.
 
-use core::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
-
-use super::indexes::MultiMap;
+use super::{compact::CompactMap, indexes::MultiMap};
 use crate::{
     AccountState, Entity, EntityKind, PolicyState, ResourceKind,
     record::{Group, Role, User, resource::Resource},
 };
 
 fn values_from<'a, V>(
-    map: &'a OrdMap<Arc<str>, V>,
+    map: &'a CompactMap<Arc<str>, V>,
     start: &str,
 ) -> impl Iterator<Item = &'a V> + use<'a, V> {
-    map.range::<_, Arc<str>>((Bound::Included(Arc::from(start)), Bound::Unbounded)).map(|(_, v)| v)
+    map.range(Arc::from(start)..).map(|(_, value)| value)
 }
 
 impl<V: Ord + Clone> MultiMap<V> {

@@ -9,7 +9,7 @@ use prost::Message;
 use tidegate_policy::catalog::ServiceDefinition;
 
 use super::{
-    InlinePolicyState, caller::administrator::may_allow_iam_or_sts, decode,
+    InlinePolicyState, caller::administrator::may_allow_iam_or_sts, compact::CompactMap, decode,
     gateway_domains::domains_in, indexes::shared_key, policy_cache::CacheKey,
 };
 use crate::{
@@ -31,12 +31,13 @@ impl AccountState {
     }
 
     fn set_user(&mut self, name: &str, user: Option<User>, revision: u64) {
-        let name = shared_key(&self.users, name);
+        let old = self.users.get_key_value(name);
+        let name: Arc<str> = old.map_or_else(|| name.into(), |(name, _)| Arc::clone(name));
         let entity = (EntityKind::User, Arc::clone(&name));
-        if let Some(old) = self.users.get(&name) {
+        if let Some((_, old)) = old {
             // Gossip can deliver a renamed user's new record before it deletes the old one.
-            if self.user_ids.get(old.value.id.as_str()) == Some(&name) {
-                self.user_ids.remove(old.value.id.as_str());
+            if self.user_ids.get(&old.value.id).is_some_and(|indexed| Arc::ptr_eq(indexed, old)) {
+                self.user_ids.remove(&old.value.id);
             }
             self.indexes.bounded.remove(&old.value.boundary, &entity);
             self.indexes.users_with_status.remove(&name);
@@ -46,14 +47,16 @@ impl AccountState {
             return;
         };
         value.tags.shrink_to_fit();
+        value.origins.shrink_to_fit();
         if !value.boundary.is_empty() {
             self.indexes.bounded.insert(&value.boundary, entity);
         }
         if value.status.is_some() {
             self.indexes.users_with_status.insert(Arc::clone(&name));
         }
-        self.user_ids.insert(value.id.as_str().into(), Arc::clone(&name));
-        self.users.insert(name, Arc::new(Entity { value, revision }));
+        let user = Arc::new(Entity { value, revision });
+        self.user_ids.insert(Arc::clone(&user));
+        self.users.insert(name, user);
     }
 
     fn set_group(&mut self, name: &str, group: Option<Group>, revision: u64) {
@@ -72,7 +75,10 @@ impl AccountState {
             self.trusts.remove(&name);
             self.indexes.bounded.remove(&old.value.boundary, &entity);
         }
-        let Some(value) = role else { return };
+        let Some(mut value) = role else { return };
+        value.tags.shrink_to_fit();
+        value.trusted.shrink_to_fit();
+        value.trust_authors.shrink_to_fit();
         if !value.boundary.is_empty() {
             self.indexes.bounded.insert(&value.boundary, entity);
         }
@@ -118,7 +124,7 @@ impl AccountState {
         policy: Option<InlinePolicy>,
     ) {
         // The entities of a large account usually give their policies the same name.
-        let first = self.inline.get_min().map(|((_, _, first), _)| first);
+        let first = self.inline.first_key().map(|(_, _, first)| first);
         let name = first.filter(|first| ***first == *name).map_or_else(|| name.into(), Arc::clone);
         let key = (kind, self.shared_name(kind, entity), name);
         if policy.as_ref().is_some_and(|policy| may_allow_iam_or_sts(&policy.document)) {
@@ -165,13 +171,16 @@ impl AccountState {
 
     fn set_access_key(&mut self, id: &str, key: Option<AccessKey>) {
         let new = key.map(|mut key| {
+            // The record's key decides which entry a later record replaces.
+            id.clone_into(&mut key.id);
             key.creators.shrink_to_fit();
             Arc::new(key)
         });
-        let old = match &new {
-            Some(new) => self.access_keys.insert(id.into(), Arc::clone(new)),
+        let old = self.access_keys.get(id).cloned();
+        match &new {
+            Some(new) => self.access_keys.insert(Arc::clone(new)),
             None => self.access_keys.remove(id),
-        };
+        }
         self.indexes.replace_access_key(old, new);
     }
 
@@ -196,7 +205,9 @@ impl AccountState {
         }
         let Some(value) = resource else { return };
         self.indexes.resource_counts.increment(kind);
-        self.indexes.mfa_devices.extend(device_key(&value));
+        if let Some(device) = device_key(&value) {
+            self.indexes.mfa_devices.insert(device);
+        }
         self.resources.insert(key, Arc::new(Entity { value, revision }));
     }
 
@@ -272,7 +283,7 @@ impl AccountState {
         self.account
             .iter()
             .map(move |_| Key::Account(a))
-            .chain(self.access_keys.keys().map(move |n| Key::AccessKey(a, text(n))))
+            .chain(self.access_keys.values().map(move |key| Key::AccessKey(a, key.id.clone())))
             .chain(self.users.keys().map(move |n| Key::User(a, text(n))))
             .chain(self.groups.keys().map(move |n| Key::Group(a, text(n))))
             .chain(self.roles.keys().map(move |n| Key::Role(a, text(n))))
@@ -315,10 +326,10 @@ pub(super) fn apply_entry<K: Ord + Clone, M: Message + Default>(
 impl PartialEq for AccountState {
     /// Compares the records, and the indexes that span several of them.
     fn eq(&self, other: &Self) -> bool {
-        let policy = |p: &OrdMap<Arc<str>, Arc<PolicyState>>| -> Vec<_> {
+        let policy = |p: &CompactMap<Arc<str>, Arc<PolicyState>>| -> Vec<_> {
             p.values().map(|p| (p.meta.clone(), p.revision, p.versions.clone())).collect()
         };
-        let inline = |i: &OrdMap<_, Arc<InlinePolicyState>>| -> Vec<_> {
+        let inline = |i: &CompactMap<_, Arc<InlinePolicyState>>| -> Vec<_> {
             i.values().map(|i| i.value.clone()).collect()
         };
         self.account == other.account

@@ -3,6 +3,7 @@
 //! The signature is verified once. Trust in the signer can end at any time, so
 //! [`check_caller_status`](crate::check_caller_status) checks it whenever the session is used.
 
+use bytes::Bytes;
 use tidegate_authn::{IssuerSignature, SigningKeyCache};
 use tidegate_base::AccountId;
 use tidegate_model::{CallerRef, SessionIssuer, ids::is_long_term_key_id};
@@ -60,13 +61,14 @@ fn unknown_key(node: u64) -> ServiceError {
 }
 
 /// Verifies that a cluster node issued the session. Every node can seal a token with the cluster
-/// key, so the token must also be signed with a node key listed in the directory.
+/// key, so the token must also be signed with a node key listed in the directory. Also returns
+/// that key.
 pub(crate) fn verify(
     view: &View,
     me: Option<u64>,
     cache: &SigningKeyCache,
     signature: Option<&IssuerSignature>,
-) -> Result<SessionIssuer, ServiceError> {
+) -> Result<(SessionIssuer, Bytes), ServiceError> {
     let signature = signature
         .ok_or_else(|| invalid("the session token is not signed by a node of this cluster"))?;
     let node = signature.node;
@@ -76,7 +78,15 @@ pub(crate) fn verify(
         let message = format!("the session token has an invalid signature from node n{node}");
         return Err(invalid(message));
     }
-    Ok(SessionIssuer { node, key: key.number, is_local: me == Some(node) })
+    Ok((SessionIssuer { node, key: key.number, is_local: me == Some(node) }, key.public.clone()))
+}
+
+/// Returns true if the directory still lists `public` as the key of the session's issuer.
+pub(crate) fn is_listed(view: &View, session: &CallerRef, public: &[u8]) -> bool {
+    session.issuer.as_ref().is_some_and(|issuer| {
+        let mut keys = view.directory.signing_keys_of(issuer.node);
+        keys.any(|key| key.number == issuer.key && *key.public == *public)
+    })
 }
 
 /// Rejects a session whose issuer is not trusted with it in `view`.

@@ -66,7 +66,7 @@ pub(super) fn subject(
         let owner = request.resource_owner;
         let has_other_owner = !owner.is_empty() && owner != caller.account.as_str();
         if !request.resource_policy.is_empty() || has_other_owner {
-            check_principal(caller, permission, &caller.resolved, budget)?;
+            check_query(caller, permission, &caller.resolved, budget)?;
         }
         (Arc::clone(&caller.resolved), None)
     } else {

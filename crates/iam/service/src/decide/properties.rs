@@ -5,6 +5,8 @@
 //! `aws:PrincipalTag/NAME`, so that policies can also see it in the shape that was not sent. Such
 //! an entry is ignored unless the attributes say the same.
 
+use std::{cell::LazyCell, collections::BTreeMap};
+
 use tidegate_model::{ResolvedCaller, record::Tag};
 use tidegate_policy::{Budget, Context, Value, global_keys};
 
@@ -37,6 +39,7 @@ impl OtherShapes {
         budget: Budget<'_>,
     ) -> Result<Self, ServiceError> {
         let Some(subject) = request.subject else { return Ok(Self::default()) };
+        let attributes = LazyCell::new(|| Attributes::new(subject));
         let mut tags = Vec::new();
         for key in request.context.keys() {
             let name = global_keys::tag_name(key, global_keys::PRINCIPAL_TAG);
@@ -44,8 +47,8 @@ impl OtherShapes {
             let Some(value) = request.context.get(key) else { continue };
             budget.spend(VALUE_STEPS * value.as_slice().len().min(subject.attributes.len()));
             budget.check()?;
-            let Some((other, value)) = other_shape(subject, name, value) else { continue };
-            match entity.principal.tag(&other).or_else(|| attribute(subject, &other)) {
+            let Some((other, value)) = other_shape(&attributes, name, value) else { continue };
+            match entity.principal.tag(&other).or_else(|| attributes.get(&other)) {
                 None => tags.push((other, value)),
                 Some(existing) if value.as_slice() == [existing] => {}
                 Some(_) => {
@@ -90,22 +93,30 @@ impl OtherShapes {
     }
 }
 
-fn attribute<'s>(subject: &'s ExternalSubject, name: &str) -> Option<&'s str> {
-    let found = subject.attributes.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-    found.map(|(_, value)| value.as_str())
+/// A subject's attributes by their lowercase names.
+struct Attributes<'s>(BTreeMap<String, &'s str>);
+
+impl<'s> Attributes<'s> {
+    fn new(subject: &'s ExternalSubject) -> Self {
+        let all = subject.attributes.iter();
+        Self(all.map(|(name, value)| (name.to_ascii_lowercase(), value.as_str())).collect())
+    }
+
+    fn get(&self, name: &str) -> Option<&'s str> {
+        self.0.get(&name.to_ascii_lowercase()).copied()
+    }
 }
 
 /// Returns the tag for the other shape of a property, if the attributes contain it in one shape.
-fn other_shape(subject: &ExternalSubject, name: &str, value: &Value) -> Option<(String, Value)> {
+fn other_shape(attributes: &Attributes<'_>, name: &str, value: &Value) -> Option<(String, Value)> {
     let element_tag = |element: &str| format!("{name}.{element}");
-    let has_element =
-        |element: &String| attribute(subject, &element_tag(element)) == Some(IS_ELEMENT);
+    let has_element = |element: &String| attributes.get(&element_tag(element)) == Some(IS_ELEMENT);
     match value.as_slice() {
-        [scalar] if attribute(subject, name) == Some(scalar.as_str()) => {
+        [scalar] if attributes.get(name) == Some(scalar.as_str()) => {
             Some((element_tag(scalar), Value::from(IS_ELEMENT)))
         }
         elements => {
-            let is_asserted = (1..=subject.attributes.len()).contains(&elements.len())
+            let is_asserted = (1..=attributes.0.len()).contains(&elements.len())
                 && elements.iter().all(has_element);
             is_asserted.then(|| (name.to_owned(), value.clone()))
         }

@@ -3,21 +3,33 @@
 //! They never replace Tidegate's records: a request that supplies them for a resource that Tidegate
 //! owns or has registered is rejected. The principals in a supplied policy are not looked up.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tidegate_base::{AccountId, ArnRef};
-use tidegate_model::{RegisteredResource, Rejection};
+use tidegate_model::{RegisteredResource, Rejection, TenantCache};
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, aws,
 };
 
 use super::{AuthorizationRequest, invalid};
-use crate::{Caller, Reason, ServiceError};
+use crate::{Caller, Reason, ServiceError, View};
 
 /// Maximum size of a supplied policy, as for a bucket policy.
 const POLICY_BYTES_MAX: usize = 20 * 1024;
 /// The cost of validating, parsing and compiling a policy, in steps of a [`Budget`].
 const STEPS_PER_BYTE: usize = 200;
+/// Estimated size of the cached policies.
+const CACHE_BYTES_MAX: usize = 32 << 20;
+
+/// Valid policies by their text. Accounts share no entries, so that the time of a decision does not
+/// reveal which policies others use.
+static POLICIES: LazyLock<TenantCache<Arc<CompiledPolicy>>> =
+    LazyLock::new(|| TenantCache::new(CACHE_BYTES_MAX));
+
+/// Returns the steps of a [`Budget`] that compiling a supplied policy takes, if it is not cached.
+pub fn supplied_policy_steps(text: &str) -> usize {
+    STEPS_PER_BYTE * text.len().min(POLICY_BYTES_MAX)
+}
 
 pub(super) fn is_iam_request(action: &Action, resource: &str) -> bool {
     let is_own = |service: &str| {
@@ -62,8 +74,10 @@ pub(super) fn owner(
     }
 }
 
-/// Validates and compiles the request's `resource_policy`.
+/// Validates and compiles the request's `resource_policy`, or finds it in the cache.
 pub(super) fn policy(
+    view: &View,
+    caller: &Caller,
     action: &Action,
     request: &AuthorizationRequest<'_>,
     registered: Option<&RegisteredResource>,
@@ -83,10 +97,20 @@ pub(super) fn policy(
         );
         return Err(ServiceError::new(Reason::TooLarge, message));
     }
-    budget.spend(STEPS_PER_BYTE * text.len());
+    // Hashing and comparing the text.
+    budget.spend(text.len() / 2);
+    let scope = caller.state.cache_scope();
+    if let Some(policy) = POLICIES.get(scope, &[text]) {
+        return Ok(Some(policy));
+    }
+    budget.spend(supplied_policy_steps(text));
     budget.check()?;
     let document = aws::check(text, PolicyKind::Resource)
         .and_then(|()| PolicyDocument::parse(text, PolicyKind::Resource))
         .map_err(|error| Rejection::malformed(&error))?;
-    Ok(Some(Arc::new(CompiledPolicy::compile(PolicySource::Resource("request".into()), &document))))
+    let source = PolicySource::Resource("request".into());
+    let policy = Arc::new(CompiledPolicy::compile(source, &document));
+    let holder = view.directory.tenancy(caller.account.as_u64()).part();
+    POLICIES.insert(holder, scope, &[text], Arc::clone(&policy), policy.estimated_bytes());
+    Ok(Some(policy))
 }

@@ -1,11 +1,16 @@
 //! Subjects that an OIDC token identifies. The decision is about the session that
 //! `AssumeRoleWithWebIdentity` would issue, and is a deny if it would issue none.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock, Weak},
+};
 
 use tidegate_authn::{FederatedIdentity, IdentityToken, JwkSet, OidcError};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::{AccountState, CallerRef, ResolvedCaller, ResourceKind, command::caller_kind};
+use tidegate_model::{
+    AccountState, CallerRef, ResolvedCaller, ResourceKind, TenantCache, command::caller_kind,
+};
 use tidegate_policy::{
     Budget, Principal, PrincipalKind, ProviderClaims, SessionContext, StatementEffect,
 };
@@ -18,7 +23,16 @@ use crate::{
 };
 
 /// The cost of verifying a signature with one of the slower algorithms, in steps of a [`Budget`].
-const SIGNATURE_STEPS: usize = 600_000;
+const SIGNATURE_STEPS: usize = 550_000;
+/// The cost of checking a token's claims and building its session.
+const CLAIM_STEPS: usize = 50_000;
+/// Estimated size of the cached tokens.
+const CACHE_BYTES_MAX: usize = 8 << 20;
+
+/// The keys that have verified each token's signature. An entry counts only for that very set, so
+/// it ends when the provider's keys are fetched again.
+static VERIFIED: LazyLock<TenantCache<Weak<JwkSet>>> =
+    LazyLock::new(|| TenantCache::new(CACHE_BYTES_MAX));
 
 /// The signing keys for each token, or the reason that they are unavailable. Tokens of one issuer
 /// have separate entries, so that a forged one cannot make the others fail.
@@ -27,6 +41,8 @@ pub type ProviderKeys = BTreeMap<String, Result<Arc<JwkSet>, ServiceError>>;
 /// An unverified OIDC token.
 #[derive(Clone, Debug)]
 pub struct WebIdentity<'a> {
+    /// The token as it was sent.
+    pub text: &'a str,
     /// The parsed token.
     pub token: Box<IdentityToken>,
     /// The caller that requested the token, if it claims to come from this cluster.
@@ -83,6 +99,7 @@ pub(super) fn resolve(
 
 /// Verifies the token, and returns its provider's ARN and its identity.
 fn verify(
+    view: &View,
     state: &AccountState,
     web: &WebIdentity<'_>,
     now: UnixMillis,
@@ -93,14 +110,25 @@ fn verify(
         .split_once("://")
         .and_then(|(_, name)| find_oidc_provider(state, name))
         .ok_or_else(|| denied(&format!("the account has no OIDC provider for {issuer}")))?;
-    budget.spend(SIGNATURE_STEPS);
+    budget.spend(CLAIM_STEPS);
     budget.check().map_err(ServiceError::from)?;
     let checked = IdentityToken::clone(&web.token).check(name, &provider.client_ids, now)?;
     let keys = web.keys.ok_or_else(|| {
         let message = format!("the keys of the identity provider {name} are not available yet");
         ServiceError::new(Reason::NotReady, message)
     })?;
-    let identity = checked.verify(keys.as_ref().map_err(ServiceError::clone)?)?;
+    let keys = keys.as_ref().map_err(ServiceError::clone)?;
+    let (scope, current) = (state.cache_scope(), Arc::downgrade(keys));
+    let identity = if VERIFIED.get(scope, &[web.text]).is_some_and(|used| used.ptr_eq(&current)) {
+        checked.verify_with(|_| Ok(()))?
+    } else {
+        budget.spend(SIGNATURE_STEPS);
+        budget.check().map_err(ServiceError::from)?;
+        let identity = checked.verify(keys)?;
+        let holder = view.directory.tenancy(state.id().as_u64()).part();
+        VERIFIED.insert(holder, scope, &[web.text], current, 0);
+        identity
+    };
     Ok((ResourceKind::OidcProvider.arn(state, "", name), identity))
 }
 
@@ -113,7 +141,7 @@ fn session(
     budget: Budget<'_>,
 ) -> Result<(ResolvedCaller, Option<Veto>), Failure> {
     let state = view.account(caller.account)?;
-    let (provider, identity) = verify(state, web, now, budget)?;
+    let (provider, identity) = verify(view, state, web, now, budget)?;
     let name = derived_session_name(&provider, &identity.subject);
     let role_arn = &role.principal.principal_arn;
     let record = role_arn.rsplit('/').next().and_then(|name| state.role(name));

@@ -1,9 +1,7 @@
 //! Tests who can quarantine whom, and that a quarantine blocks every kind of access.
 
 use prost::Message;
-use tidegate_authn::{
-    RequestSignature, RequestSigner, Secret, SigningKeyCache, amz_date, sigv4::Query,
-};
+use tidegate_authn::{RequestSignature, RequestSigner, Secret, amz_date, sigv4::Query};
 use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
@@ -18,12 +16,13 @@ use tidegate_policy::{Context, Effect};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 mod administration;
+mod cached;
 mod lifetime;
 
 use super::*;
 use crate::{
-    AssumeRole, AuthorizationRequest, DetailLevel, assume_role, authenticate, check_caller_status,
-    decide, sts::tests::key as cluster_key,
+    AssumeRole, AuthorizationRequest, CredentialCache, DetailLevel, assume_role, authenticate,
+    check_caller_status, decide, sts::tests::key as cluster_key,
 };
 
 pub(crate) const ACCOUNT: u64 = 123_456_789_012;
@@ -364,7 +363,7 @@ fn signed_request(id: &str) -> RequestSignature {
 fn rejects_quarantined_caller_on_authentication_and_revalidation() {
     let mut fixture = Fixture::new();
     let authenticate_as = |view: &View, user: &str| {
-        let (key, cache) = (cluster_key(), SigningKeyCache::default());
+        let (key, cache) = (cluster_key(), CredentialCache::default());
         let signature = signed_request(&key_id(ACCOUNT, user));
         let result =
             authenticate(view, &key, &cache, &signature, NOW, Context::default(), |_| Ok(()));

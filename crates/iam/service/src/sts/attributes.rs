@@ -1,5 +1,7 @@
 //! Computes a new session's tags and source identity from the request and the calling session.
 
+use std::collections::BTreeSet;
+
 use tidegate_authn::{SessionAttributes, SessionTag};
 use tidegate_model::{CallerRef, DUPLICATE_TAG_KEYS, Rejection, RejectionKind, record::Tag};
 use tidegate_policy::{Context, Value, global_keys};
@@ -23,7 +25,8 @@ fn is_same_key(a: &str, b: &str) -> bool {
 
 /// Rejects session tags that are too long, reserved or duplicated.
 pub fn check_tags(tags: &[Tag]) -> Result<(), ServiceError> {
-    for (n, tag) in tags.iter().enumerate() {
+    let mut keys = BTreeSet::new();
+    for tag in tags {
         let has_valid_length = (1..=KEY_CHARS_MAX).contains(&tag.key.chars().count())
             && tag.value.chars().count() <= VALUE_CHARS_MAX;
         if !has_valid_length {
@@ -35,7 +38,7 @@ pub fn check_tags(tags: &[Tag]) -> Result<(), ServiceError> {
         if tag.key.get(..4).is_some_and(|start| is_same_key(start, "aws:")) {
             return Err(invalid("Tag keys that begin with `aws:` are reserved for system use."));
         }
-        if tags.iter().take(n).any(|t| is_same_key(&t.key, &tag.key)) {
+        if !keys.insert(tag.key.to_ascii_lowercase()) {
             return Err(invalid_parameter(DUPLICATE_TAG_KEYS));
         }
     }

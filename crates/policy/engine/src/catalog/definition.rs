@@ -158,8 +158,10 @@ impl ServiceDefinitions {
 
     /// Looks up a declared condition key, ignoring case. Does not allocate.
     pub fn condition_key(&self, key: &str) -> Option<ConditionKey<'_>> {
-        let mut keys = self.service_of(key)?.condition_keys().map(|(known, _)| known);
-        keys.find(|known| known.matches(key))
+        // In a declared key, only a placeholder can follow a slash.
+        let stem = key.split_inclusive('/').next()?;
+        let (name, declared) = self.service_of(key)?.document.condition_keys.first_from(stem)?;
+        ConditionKey::from_packed(name, &declared.value_type).filter(|known| known.matches(key))
     }
 }
 

@@ -37,6 +37,20 @@ fn check(
     assert_eq!(found, expected, "{operator} {policy_value:?} {actual:?}");
 }
 
+#[test]
+fn a_long_list_matches_like_a_short_one() {
+    let texts: Vec<String> = (0..3 * LINEAR_SCAN_MAX).rev().map(|n| format!("v{n}")).collect();
+    let mut listed: Vec<&str> = texts.iter().map(String::as_str).collect();
+    for text in &texts {
+        check("StringEquals", &listed, Some(&[text.as_str()]), true);
+    }
+    check("StringEquals", &listed, Some(&["V1"]), false);
+    check("StringNotEquals", &listed, Some(&["v"]), true);
+    check("ForAllValues:StringEquals", &listed, Some(&["v1", "w"]), false);
+    listed.push("${aws:username}");
+    check("ForAllValues:StringEquals", &listed, Some(&["v1", "a*a"]), true);
+}
+
 fn check_one(operator: &str, policy_value: &str, actual: &str, expected: impl Into<Truth>) {
     check(operator, &[policy_value], Some(&[actual]), expected);
 }

@@ -6,6 +6,8 @@
 //! [claims](crate::ProviderClaims): a condition without a set operator that holds for one of its
 //! values is unknown, and so is a variable that refers to it.
 
+use std::collections::BTreeSet;
+
 use super::{Context, Value};
 use crate::{catalog::ConditionKey, global_keys, key::Key};
 
@@ -13,7 +15,7 @@ use crate::{catalog::ConditionKey, global_keys, key::Key};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Supplied {
     /// The lowercase keys of the lists.
-    pub(super) lists: Vec<Box<str>>,
+    pub(super) lists: BTreeSet<Box<str>>,
     /// Tags that the principal has besides its own.
     pub(super) principal_tags: Vec<(Box<str>, Value)>,
 }
@@ -34,15 +36,15 @@ impl Value {
 impl Context {
     /// Returns `true` if a key is multivalued. The fallback does not count.
     pub fn has_lists(&self) -> bool {
-        self.entries.iter().any(|(_, value)| matches!(value, Value::Many(_)))
+        self.entries.as_slice().iter().any(|(_, value)| matches!(value, Value::Many(_)))
     }
 
     /// Declares that an application supplied the lists whose lowercase key `is_supplied` accepts. A
     /// deny without a set operator then applies if it would for one of their values.
     pub fn mark_supplied_lists(&mut self, is_supplied: impl Fn(&str) -> bool) {
-        for (key, value) in &self.entries {
+        for (key, value) in self.entries.as_slice() {
             if matches!(value, Value::Many(_)) && is_supplied(key) {
-                self.supplied.get_or_insert_default().lists.push(key.clone());
+                self.supplied.get_or_insert_default().lists.insert(key.clone());
             }
         }
     }
@@ -64,12 +66,13 @@ impl Context {
     /// as [possible values](Self::add_possible_tag_value). A tag in
     /// [`ResourceFacts`](crate::ResourceFacts) cannot be a list.
     pub fn split_resource_tags(&mut self) {
-        for (key, value) in &mut self.entries {
+        for (key, value) in self.entries.values_mut() {
             if let Value::Many(values) = value
                 && global_keys::is(key, global_keys::RESOURCE_TAG)
                 && let Some((first, others)) = values.split_first()
             {
-                self.tag_variants.extend(others.iter().map(|other| (key.clone(), other.clone())));
+                self.tag_variants
+                    .extend(others.iter().map(|other| (Box::from(key), other.clone())));
                 *value = Value::One(first.clone());
             }
         }

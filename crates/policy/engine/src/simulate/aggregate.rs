@@ -17,14 +17,17 @@ pub(super) fn result(
     let decision = decision.unwrap_or(EvalDecision::ImplicitDeny);
     let is_arn = |resource: &Resource<'_>| resource.name != "*";
     let names: Vec<&str> = evaluated.iter().map(|(resource, _)| resource.name).collect();
-    let (mut matched, mut missing) = (Vec::new(), Vec::new());
+    let mut matched = Vec::new();
+    let mut missing = keys::DistinctKeys::default();
     for (_, one) in &evaluated {
         for statement in one.matched.iter().filter(|_| one.decision == decision) {
             if !matched.contains(statement) {
                 matched.push(statement.clone());
             }
         }
-        one.missing.iter().for_each(|key_names| keys::add(&mut missing, key_names));
+        for key in &one.missing {
+            missing.add(key);
+        }
     }
     let by_organizations = all(evaluated.iter().map(|(_, one)| one.by_organizations));
     let by_boundary = all(evaluated.iter().map(|(_, one)| one.by_boundary));
@@ -36,7 +39,7 @@ pub(super) fn result(
         eval_resource_name: common_resource_name(action, &names),
         eval_decision: decision,
         matched_statements: matched,
-        missing_context_values: key_names(missing),
+        missing_context_values: key_names(missing.list),
         organizations_decision_detail: by_organizations
             .map(|allowed_by_organizations| OrganizationsDetail { allowed_by_organizations }),
         permissions_boundary_decision_detail: by_boundary.map(boundary),

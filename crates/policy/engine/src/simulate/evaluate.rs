@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     EvalDecision, MatchedStatement,
-    keys::{self, NamedKey},
+    keys::{DistinctKeys, NamedKey},
     position,
     simulation::{Resource, SimulatedPolicy, Simulation},
 };
@@ -55,7 +55,8 @@ impl Simulation<'_> {
         let results = set.evaluate(&request);
         let decision = combine(&results, &request).effect;
         let eval = set.eval_context(&request);
-        let (mut matched, mut missing) = (Vec::new(), Vec::new());
+        let mut matched = Vec::new();
+        let mut missing = DistinctKeys::default();
         for source in &self.sources {
             if results.all().all(|(kind, _)| kind != source.policy_type) {
                 continue;
@@ -73,7 +74,7 @@ impl Simulation<'_> {
                 if could_apply(statement, &request) {
                     for key in source.keys.get(number).into_iter().flatten() {
                         if key.0.values(&request).is_none() {
-                            keys::add(&mut missing, key);
+                            missing.add(key);
                         }
                     }
                 }
@@ -95,7 +96,7 @@ impl Simulation<'_> {
         ResourceEvaluation {
             decision: decision.into(),
             matched,
-            missing,
+            missing: missing.list,
             by_organizations,
             by_boundary: type_decision(PolicyType::Boundary)
                 .map(|result| result == EvalDecision::Allowed),

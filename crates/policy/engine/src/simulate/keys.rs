@@ -1,5 +1,7 @@
 //! `GetContextKeysForCustomPolicy` and `GetContextKeysForPrincipalPolicy`.
 
+use std::collections::BTreeSet;
+
 use super::{SimulationError, SimulationSource};
 use crate::{
     PolicyDocument, PolicyKind,
@@ -56,15 +58,15 @@ fn parse_policies(policies: &[String]) -> Result<Vec<PolicyDocument>, Simulation
 }
 
 fn names(documents: &[PolicyDocument]) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = DistinctKeys::default();
     for document in documents {
         for statement in document.statements() {
             for named_key in referenced_keys(statement, document.version()) {
-                add(&mut found, &named_key);
+                found.add(&named_key);
             }
         }
     }
-    found.into_iter().map(|(_, name)| name.into_string()).collect()
+    found.list.into_iter().map(|(_, name)| name.into_string()).collect()
 }
 
 /// Returns the keys that a statement references, including duplicates.
@@ -72,10 +74,20 @@ pub(super) fn referenced_keys(statement: &Statement, version: Version) -> Vec<Na
     statement.referenced_keys(version).map(|name| (Key::new(name), name.into())).collect()
 }
 
-/// Adds a key unless it is already present.
-pub(super) fn add(keys: &mut Vec<NamedKey>, (key, name): &NamedKey) {
-    if keys.iter().all(|(known, _)| known != key) {
-        keys.push((key.clone(), name.clone()));
+/// Keys in the order of their first use.
+#[derive(Default)]
+pub(super) struct DistinctKeys {
+    pub(super) list: Vec<NamedKey>,
+    seen: BTreeSet<Key>,
+}
+
+impl DistinctKeys {
+    /// Adds a key unless it is already present.
+    pub(super) fn add(&mut self, (key, name): &NamedKey) {
+        if !self.seen.contains(key) {
+            self.seen.insert(key.clone());
+            self.list.push((key.clone(), name.clone()));
+        }
     }
 }
 

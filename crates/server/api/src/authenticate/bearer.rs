@@ -1,8 +1,7 @@
 //! Authenticates by a bearer token from `sts:GetWebIdentityToken`.
 
-use tidegate_authn::merkle;
 use tidegate_policy::Context;
-use tidegate_service::{BearerToken, Caller, Reason, ServiceError};
+use tidegate_service::{Caller, Reason, ServiceError, authenticate_bearer};
 
 use crate::{
     operation::Flag,
@@ -55,7 +54,7 @@ pub(super) fn accepted_token(head: &RequestHead) -> Result<Option<String>, Servi
 /// Verifies a token for `audience`, and returns its principal with the condition keys `context`.
 /// A token does not cover the request that carries it, so use the caller only for decisions.
 ///
-/// Only the signature check is cached. It needs no secret, so a read replica runs it by itself.
+/// It needs no secret of the account, so a read replica runs it by itself.
 ///
 /// # Errors
 /// `InvalidClientTokenId`, `ExpiredToken`, `SessionRevoked` or `Quarantined` if the token is not
@@ -67,12 +66,8 @@ pub fn verify_bearer(
     context: Context,
 ) -> Result<Caller, ServiceError> {
     let (cluster, now) = (&api.cluster, api.cluster.platform.wall());
-    let parsed = BearerToken::parse(token, audience, cluster.cluster_key(), now)?;
-    let is_signed_by = |jwk: &str| {
-        let digest = merkle::leaf([jwk.as_bytes(), token.as_bytes()]);
-        api.bearer_signatures.is_valid(&digest, || parsed.is_signed_by(jwk))
-    };
-    let caller = parsed.authenticate(&cluster.views.load(), is_signed_by, now, context)?;
+    let (view, key) = (cluster.views.load(), cluster.cluster_key());
+    let caller = authenticate_bearer(&view, key, &api.credentials, token, audience, now, context)?;
     api.usage.record_bearer(&caller, now);
     Ok(caller)
 }

@@ -146,7 +146,7 @@ impl Client {
         };
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
         let view = cx.selected_or(view);
-        let (keys, now) = (&api.relayed_signing_keys, cx.now());
+        let (keys, now) = (&api.relayed_credentials, cx.now());
         let found = authenticate_relayed(&view, cluster.cluster_key(), keys, scope, now, verify);
         let signer = found.map_err(|error| match error {
             AuthenticationError::Signature(error) => error.into(),

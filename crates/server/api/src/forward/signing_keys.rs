@@ -105,7 +105,7 @@ pub(crate) async fn fetch(
     let answer = cluster.forward(&mut grant, timeout, &mut Doubt::default()).await?;
     if let Some(keys) = answer {
         for key in &keys? {
-            api.signing_keys.grant(signature, &key.date, key.secret_version, &key.key);
+            api.credentials.signing_keys.grant(signature, &key.date, key.secret_version, &key.key);
         }
         return Ok(());
     }

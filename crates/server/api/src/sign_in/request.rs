@@ -257,7 +257,7 @@ impl<'a> Request<'a> {
     /// Reverses [`Self::seal_token`], if this node accepts the token's issuer.
     pub(super) fn open_token(&self, token: &str) -> Result<Credentials, ServiceError> {
         let view = self.cluster.views.load();
-        sign_in::open(&view, self.cluster.cluster_key(), &self.api.signing_keys, token)
+        sign_in::open(&view, self.cluster.cluster_key(), &self.api.credentials.signing_keys, token)
     }
 
     /// Encrypts text for a record. A node can read it only while a client presents `secret`.

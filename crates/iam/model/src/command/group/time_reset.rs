@@ -97,7 +97,7 @@ fn repairs(state: &AccountState, reset: ResetTime, time: u64) -> Changes {
             changes.put(Key::AccessKey(id, key.id.clone()), &key);
         }
     }
-    for (name, user) in &state.users {
+    for (name, user) in state.users.iter() {
         let mut repaired = user.value.clone();
         if let Some(status) = &mut repaired.status {
             clamp(&mut status.enabled, limit);
@@ -111,7 +111,7 @@ fn repairs(state: &AccountState, reset: ResetTime, time: u64) -> Changes {
             changes.put(Key::User(id, name.to_string()), &repaired);
         }
     }
-    for ((kind, name), resource) in &state.resources {
+    for ((kind, name), resource) in state.resources.iter() {
         let key = || Key::Resource(id, *kind, name.to_string());
         match repair_resource(resource.value.clone(), limit, time) {
             Some(repaired) if repaired == resource.value => {}

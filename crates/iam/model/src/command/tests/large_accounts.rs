@@ -9,7 +9,7 @@ use super::*;
 use crate::{
     Key, LocalPlacement, Quota, RENAMED_GROUP_USERS_MAX,
     command::group::{origin, records},
-    record::{Edge, InlinePolicy, Role, TrustedPrincipal},
+    record::{AccessRole, Edge, InlinePolicy, Role, TrustedPrincipal},
 };
 
 const DOCUMENT: &str = concat!(
@@ -61,7 +61,7 @@ fn can_get(account: &AccountState, user: &str) -> Effect {
 #[test]
 fn a_user_with_a_policy_and_a_key_fits_the_memory_budget() {
     const USERS: u64 = 4_000;
-    for (is_inline, bytes_max) in [(true, 1_400), (false, 1_150)] {
+    for (is_inline, bytes_max) in [(true, 1_300), (false, 1_050)] {
         let mut world = World::new();
         world.root(create_policy(DOCUMENT)).unwrap();
         let mut state = world.state;
@@ -89,6 +89,27 @@ fn a_user_with_a_policy_and_a_key_fits_the_memory_budget() {
         let per_user = heap.bytes_current.unsigned_abs() / USERS;
         assert!(per_user <= bytes_max, "{per_user} bytes per user; inline: {is_inline}");
     }
+}
+
+#[test]
+fn an_account_with_a_key_and_a_role_fits_the_memory_budget() {
+    const ACCOUNTS: u64 = 200;
+    let mut state = World::new().state;
+    let heap = allocation_counter::measure(|| {
+        for account in 1..=ACCOUNTS {
+            let key =
+                AccessKey { id: owned("AKIA1"), sealed_secret: vec![3; 73], ..<_>::default() };
+            let role = AccessRole { name: owned("admin"), id: owned("AROA1"), trusted_account: 1 };
+            let init =
+                InitAccount { root_key: Some(key), access_role: Some(role), ..<_>::default() };
+            let caller = Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() });
+            let command = Some(Command::InitAccount(init));
+            let envelope = Envelope { account, caller, command, ..Envelope::default() };
+            state.apply(10, 2_000, &envelope).outcome.into_result().unwrap();
+        }
+    });
+    let per_account = heap.bytes_current.unsigned_abs() / ACCOUNTS;
+    assert!(per_account <= 3_000, "{per_account} bytes per account");
 }
 
 #[test]

@@ -271,7 +271,10 @@ impl AccountState {
         }
         names.extend(groups.into_iter().flat_map(|group| self.members_of(group)));
         let trusted = self.roles().flat_map(|role| &role.value.trusted);
-        names.extend(trusted.filter_map(|t| self.user_ids.get(entity_of(&t.id))));
+        names.extend(trusted.filter_map(|trusted| {
+            let name = self.user_by_id(entity_of(&trusted.id))?.name.to_ascii_lowercase();
+            Some(self.users.get_key_value(name.as_str())?.0)
+        }));
         names.into_iter().filter_map(|name| Some(&self.users.get(name)?.value))
     }
 

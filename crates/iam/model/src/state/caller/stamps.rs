@@ -8,9 +8,7 @@
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 
-use imbl::OrdMap;
-
-use crate::{EntityKind, Key, ResourceKind};
+use crate::{EntityKind, Key, ResourceKind, state::compact::CompactMap};
 
 /// A change also invalidates the one in this many entities that share its slot. It is a prime.
 const ENTITY_SLOTS: u32 = 16_381;
@@ -77,7 +75,7 @@ pub(crate) struct Stamps {
     pub(super) origin: u64,
     /// The stamp of the last change to any slot.
     latest: u64,
-    slots: OrdMap<Slot, u64>,
+    slots: CompactMap<Slot, u64>,
     /// `true` once a principal was built from any state with this origin. They all share it.
     is_captured: Arc<AtomicBool>,
 }
@@ -85,7 +83,7 @@ pub(crate) struct Stamps {
 impl Default for Stamps {
     fn default() -> Self {
         let origin = unique();
-        Self { origin, latest: origin, slots: OrdMap::new(), is_captured: Arc::default() }
+        Self { origin, latest: origin, slots: CompactMap::default(), is_captured: Arc::default() }
     }
 }
 

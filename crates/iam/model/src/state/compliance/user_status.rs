@@ -39,7 +39,7 @@ impl AccountState {
     }
 
     pub(super) fn stored_status(&self, user_id: &str) -> Option<&UserStatus> {
-        self.users.get(self.user_ids.get(user_id)?)?.value.status.as_deref()
+        self.user_by_id(user_id)?.status.as_deref()
     }
 
     /// Returns the lineage of a request that is signed with an access key of `user`, a lowercase

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use tidegate_replica::{NodeId, lattice::Lattice};
 
-use crate::record::node_local::CLOCK_SKEW_MAX_MILLIS;
+use crate::{record::node_local::CLOCK_SKEW_MAX_MILLIS, state::compact::CompactMap};
 
 /// A value that is ordered by its timestamp.
 pub(super) trait Timestamped: Ord {
@@ -31,7 +31,7 @@ type Cell<T> = Vec<(Writer, Arc<T>)>;
 
 /// Cells keyed by account and name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct TimesByWriter<T>(OrdMap<u64, OrdMap<Arc<str>, Cell<T>>>);
+pub(super) struct TimesByWriter<T>(OrdMap<u64, CompactMap<Arc<str>, Cell<T>>>);
 
 fn latest<T: Timestamped>(
     cell: &Cell<T>,
@@ -47,16 +47,17 @@ fn latest<T: Timestamped>(
 impl<T: Timestamped> TimesByWriter<T> {
     /// Sets a writer's value in a cell, if `value` is greater than the current one.
     pub(super) fn raise(&mut self, account: u64, name: Arc<str>, writer: Writer, value: Arc<T>) {
-        let cell = self.0.entry(account).or_default().entry(name).or_default();
-        let position = cell.partition_point(|(other, _)| *other < writer);
-        match cell.get_mut(position).filter(|(other, _)| *other == writer) {
-            Some((_, known)) if *known < value => *known = value,
-            Some(_) => {}
-            None => {
-                cell.reserve_exact(1);
-                cell.insert(position, (writer, value));
+        self.0.entry(account).or_default().update(name, |cell| {
+            let position = cell.partition_point(|(other, _)| *other < writer);
+            match cell.get_mut(position).filter(|(other, _)| *other == writer) {
+                Some((_, known)) if *known < value => *known = value,
+                Some(_) => {}
+                None => {
+                    cell.reserve_exact(1);
+                    cell.insert(position, (writer, value));
+                }
             }
-        }
+        });
     }
 
     /// Returns a cell's latest trusted value that is not in the future.
@@ -83,13 +84,13 @@ impl<T: Timestamped> TimesByWriter<T> {
         now: u64,
         is_trusted: impl Fn(NodeId, &T) -> bool,
     ) -> impl Iterator<Item = (&Arc<str>, &Arc<T>)> {
-        let cells = self.0.get(&account).into_iter().flatten();
+        let cells = self.0.get(&account).into_iter().flat_map(CompactMap::iter);
         cells.filter_map(move |(name, cell)| Some((name, latest(cell, now, &is_trusted)?)))
     }
 
     /// Returns the number of an account's cells.
     pub(super) fn count(&self, account: u64) -> usize {
-        self.0.get(&account).map_or(0, OrdMap::len)
+        self.0.get(&account).map_or(0, CompactMap::len)
     }
 
     pub(super) fn accounts(&self) -> impl Iterator<Item = &u64> {
@@ -99,7 +100,7 @@ impl<T: Timestamped> TimesByWriter<T> {
     /// Merges the values of `other` that are not excluded.
     fn merge_except(&mut self, other: &Self, is_excluded: impl Fn(u64, &str, &T) -> bool) {
         for (account, cells) in &other.0 {
-            for (name, cell) in cells {
+            for (name, cell) in cells.iter() {
                 for (writer, value) in
                     cell.iter().filter(|(_, value)| !is_excluded(*account, name, value))
                 {

@@ -75,6 +75,13 @@ impl<T> Entries<T> {
         self.0.iter().map(|(name, value)| (name.as_str(), value))
     }
 
+    /// Returns the first entry that does not sort before `name`, ignoring case.
+    pub(super) fn first_from(&self, name: &str) -> Option<&(String, T)> {
+        let lower = |byte: u8| byte.to_ascii_lowercase();
+        let is_before = |known: &str| known.bytes().map(lower).lt(name.bytes().map(lower));
+        self.0.get(self.0.partition_point(|(known, _)| is_before(known)))
+    }
+
     fn check_count(&self, noun: &str, max: usize) -> Result<(), String> {
         let count = self.0.len();
         ensure(count <= max, || format!("{count} {noun} exceed the limit of {max}"))

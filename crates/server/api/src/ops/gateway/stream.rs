@@ -111,7 +111,7 @@ impl StreamState {
         if let Some(signature) = &self.session {
             // Only the token names the node that issued it, which may have been evicted since.
             let (key, now) = (api.cluster.cluster_key(), api.cluster.platform.wall());
-            revalidate_session_token(&view, key, &api.signing_keys, signature, now)?;
+            revalidate_session_token(&view, key, &api.credentials, signature, now)?;
         }
         api.revalidate_caller(&mut self.caller, &view)
     }
