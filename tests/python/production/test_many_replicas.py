@@ -41,9 +41,12 @@ def contacted(cluster, node: int) -> list[int]:
 
 
 def test_an_idle_replica_has_one_connection_to_each_voter_and_standby(cluster):
-    wait_until(lambda: contacted(cluster, 10) == [*VOTERS, STANDBY], "idle connections to close")
-    status = json.loads(at(cluster, 10, "status", "-o", "json").stdout)
-    assert all(node["alive"] for node in status["nodes"])
+    def is_settled() -> bool:
+        status = json.loads(at(cluster, 10, "status", "-o", "json").stdout)
+        are_alive = all(node.get("alive") for node in status["nodes"])
+        return are_alive and contacted(cluster, 10) == [*VOTERS, STANDBY]
+
+    wait_until(is_settled, "idle connections to close, and all nodes to count as alive")
 
 
 def test_a_wait_at_a_replica_is_exact(cluster):
@@ -67,8 +70,7 @@ def test_a_search_at_a_replica_finds_or_reports_the_other_replicas_events(cluste
     at(cluster, 8, "user", "get", "searched")
     wait_until(lambda: "searched" in (text := search()) and " n8" not in text, "a complete log")
     cluster.kill(8)
-    wait_until(lambda: " n8" in search(), "a warning about n8")
-    assert " n7" not in search()
+    wait_until(lambda: " n8" in (text := search()) and " n7" not in text, "a warning about only n8")
     cluster.start(8)
 
 

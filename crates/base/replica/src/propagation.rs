@@ -23,6 +23,8 @@ pub struct PropagationEvent {
     pub upper: Duration,
     /// The upper bound, minus half the round trip if the driver [knows it](Self::with_round_trip).
     pub estimate: Duration,
+    /// True if the acknowledgment came in a voter's report, so the times include the wait for that.
+    pub is_reported: bool,
 }
 
 impl PropagationEvent {
@@ -37,7 +39,7 @@ impl PropagationEvent {
 struct InFlight {
     /// `(sequence, commit time)` pairs in ascending order.
     commits: VecDeque<(u64, Duration)>,
-    /// Highest sequence acknowledged by each node.
+    /// Highest recorded sequence acknowledged by each node.
     acked: BTreeMap<NodeId, u64>,
 }
 
@@ -57,6 +59,12 @@ impl Propagation {
         in_flight.commits.push_back((dot.sequence, now));
     }
 
+    /// Returns the origins that have commits in flight.
+    pub(crate) fn origins(&self) -> Vec<Origin> {
+        let active = self.origins.iter().filter(|(_, in_flight)| !in_flight.commits.is_empty());
+        active.map(|(origin, _)| *origin).collect()
+    }
+
     /// Records the positions that `node` acknowledged and returns one event per newly covered
     /// commit.
     pub(crate) fn record_ack(
@@ -69,6 +77,8 @@ impl Propagation {
         let mut events = Vec::new();
         for (origin, upto) in published.iter() {
             let Some(in_flight) = self.origins.get_mut(&origin) else { continue };
+            // A voter can acknowledge a commit before the leader has recorded it.
+            let upto = in_flight.commits.back().map_or(0, |(last, _)| upto.min(*last));
             let previous = in_flight.acked.get(&node).copied().unwrap_or(0);
             if upto <= previous {
                 continue;
@@ -85,6 +95,7 @@ impl Propagation {
                     region: region.clone(),
                     upper,
                     estimate: upper,
+                    is_reported: false,
                 });
             }
         }

@@ -178,6 +178,8 @@ metric_set! {
         pub last_backup: Gauge => "last_backup_timestamp_seconds",
         /// Conditions that need an operator's attention.
         pub alarms: Counter => "alarms",
+        /// Alarms about a clock or a Raft group's time, whose causes can end without an operator.
+        pub clock_alarms: Counter => "clock_alarms",
         /// State hashes that differed at equal positions.
         pub digest_mismatches: Counter => "state_digest_mismatch",
         /// Records merged from gossip.

@@ -376,6 +376,10 @@ impl GossipDriver {
     fn record_propagation(&self, event: PropagationEvent) {
         let round_trip = self.peers.contact(event.node).round_trip.unwrap_or_default();
         let event = event.with_round_trip(round_trip);
+        if event.is_reported {
+            // The histograms would show how often this node asks for reports.
+            return self.gossip.publish_event(event);
+        }
         for (bound, duration) in [("upper", event.upper), ("estimate", event.estimate)] {
             let route = RouteLabel {
                 from_region: self.home_region.clone(),

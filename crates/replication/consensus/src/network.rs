@@ -4,17 +4,18 @@
 //! own. So a transfer can take as long as the link needs, and its receiver does not campaign.
 
 use core::{future::Future, pin::Pin, time::Duration};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
+use futures::{Stream, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
+    network::{RPCOption, stream_append_sequential},
     raft::{
         AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -29,6 +30,7 @@ use crate::{
     history::{Epoch, SharedHistory},
     log::GroupLog,
     machine::{SnapshotData, StateMachine},
+    piggyback::piggyback_commits,
     tail::take_within_bytes,
     types::{GroupSnapshot, Types, Vote, size},
     wire::{
@@ -63,12 +65,14 @@ pub trait Transport: Send + Sync + 'static {
 /// Maximum size of a snapshot part, unless a single chunk is larger, and of the first append to a
 /// member. That takes two seconds at 1 Mbit/s.
 const PART_BYTES: usize = 256 << 10;
+/// A snapshot part is half as large after a failure, and larger by this much after a success.
+const PART_GROWTH_BYTES: usize = 4 << 10;
 /// Appends grow while they take less than this, and shrink if they take twice as long.
 const APPEND_TIME: Duration = Duration::from_secs(2);
 /// How long a snapshot part may make no progress.
 const PART_STALL: Duration = Duration::from_secs(5);
 /// The time to install a snapshot, which the response to its last part waits for: this much, and
-/// [`INSTALL_TIME_PER_PART`] for each part.
+/// [`INSTALL_TIME_PER_PART`] for each [`PART_BYTES`].
 const INSTALL_TIME: Duration = Duration::from_secs(30);
 const INSTALL_TIME_PER_PART: Duration = Duration::from_millis(250);
 /// Attempts per part before the snapshot transfer restarts.
@@ -188,29 +192,33 @@ impl Connection {
         Ok(AppendReplyProto::decode(response?).map_err(WireError::from)?)
     }
 
-    /// Sends one snapshot part, with retries, and returns the peer's vote.
-    async fn send_part(&self, part: &SnapshotProto) -> Result<Vote, RPCError<Types>> {
-        let parts = u32::try_from(part.part).unwrap_or(u32::MAX);
-        let timeout =
-            if part.is_last { INSTALL_TIME + INSTALL_TIME_PER_PART * parts } else { PART_STALL };
+    /// Sends the next part of a snapshot, with retries, and returns the peer's vote.
+    async fn send_part(&self, parts: &mut Parts) -> Result<Vote, RPCError<Types>> {
         let mut attempts = 1;
         loop {
             // An error from the state machine itself would stop Raft. This one makes it back off.
             if !self.network.machine.may_send_snapshot() {
                 return Err(TransportError::Unreachable("the state is withheld".to_owned()).into());
             }
-            match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, timeout).await {
-                Ok(reply) => return Ok(wire::read_vote(reply.vote)?),
+            let part = parts.current();
+            let timeout = if part.is_last { parts.install_time() } else { PART_STALL };
+            match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, &part, timeout).await {
+                Ok(reply) => {
+                    parts.advance(&part);
+                    return Ok(wire::read_vote(reply.vote)?);
+                }
                 Err(error) if attempts == PART_MAX_ATTEMPTS => return Err(error),
                 Err(error) => {
                     tracing::debug!(
                         %error,
-                        part = part.part,
+                        offset = part.offset,
                         to = %self.target,
                         "retrying snapshot part"
                     );
                 }
             }
+            // A link that stalls is closed, so the error need not be a timeout.
+            parts.shrink(&part);
             attempts += 1;
             tokio::time::sleep(PART_RETRY_DELAY).await;
         }
@@ -234,8 +242,22 @@ impl Connection {
     }
 }
 
+/// The responses to a stream of appends.
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
+
 impl RaftNetworkV2<Types> for Connection {
     type SnapshotData = SnapshotData;
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential::<Types, _, _>(self, piggyback_commits(input), option)
+    }
 
     async fn append_entries(
         &mut self,
@@ -319,14 +341,13 @@ impl RaftNetworkV2<Types> for Connection {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let send = async {
-            let mut peer_vote = vote;
-            for part in parts(&vote, &snapshot) {
-                peer_vote = self.send_part(&part).await?;
-                if peer_vote > vote {
-                    break;
+            let mut parts = Parts::new(&vote, &snapshot);
+            loop {
+                let peer_vote = self.send_part(&mut parts).await?;
+                if peer_vote > vote || parts.is_finished() {
+                    return Ok(SnapshotResponse::new(peer_vote));
                 }
             }
-            Ok(SnapshotResponse::new(peer_vote))
         };
         tokio::select! {
             biased;
@@ -373,34 +394,69 @@ fn next_append_bytes(limit: usize, sent: usize, elapsed: Option<Duration>) -> us
     }
 }
 
-/// Lazily splits a snapshot into one or more parts, and flags the last one.
-fn parts(
-    vote: &Vote,
-    snapshot: &GroupSnapshot,
-) -> impl Iterator<Item = SnapshotProto> + Send + use<> {
-    let head = SnapshotProto {
-        vote: Some(wire::vote(vote)),
-        last: snapshot.meta.last_log_id.as_ref().map(wire::log_id),
-        membership: Some(wire::stored_membership(&snapshot.meta.last_membership)),
-        time: snapshot.snapshot.time(),
-        history: Some(snapshot.snapshot.history.clone()),
-        ..SnapshotProto::default()
-    };
-    let mut chunks = snapshot.snapshot.chunks().into_iter().peekable();
-    let mut next = Some(0);
-    core::iter::from_fn(move || {
-        let number = next?;
-        let (mut part, mut bytes) = (SnapshotProto { part: number, ..head.clone() }, 0);
-        while let Some(chunk) =
-            chunks.next_if(|c| bytes + c.len() <= PART_BYTES || part.chunks.is_empty())
-        {
+/// Splits a snapshot into one or more parts, whose size follows what the link can carry.
+struct Parts {
+    /// The fields that all parts share.
+    head: SnapshotProto,
+    /// The chunks that the peer has not acknowledged, and the index of the first one.
+    remaining: VecDeque<Bytes>,
+    offset: u64,
+    total_bytes: usize,
+    /// The size limit of the current part. It has at least one chunk regardless.
+    bytes_max: usize,
+}
+
+impl Parts {
+    fn new(vote: &Vote, snapshot: &GroupSnapshot) -> Self {
+        let head = SnapshotProto {
+            vote: Some(wire::vote(vote)),
+            last: snapshot.meta.last_log_id.as_ref().map(wire::log_id),
+            membership: Some(wire::stored_membership(&snapshot.meta.last_membership)),
+            time: snapshot.snapshot.time(),
+            history: Some(snapshot.snapshot.history.clone()),
+            ..SnapshotProto::default()
+        };
+        let chunks = snapshot.snapshot.chunks();
+        let total_bytes = chunks.iter().map(Bytes::len).sum();
+        Self { head, remaining: chunks.into(), offset: 0, total_bytes, bytes_max: PART_BYTES }
+    }
+
+    /// Returns the part to send now.
+    fn current(&self) -> SnapshotProto {
+        let mut part = SnapshotProto { offset: self.offset, ..self.head.clone() };
+        let mut bytes = 0;
+        for chunk in &self.remaining {
             bytes += chunk.len();
-            part.chunks.push(chunk);
+            if bytes > self.bytes_max && !part.chunks.is_empty() {
+                break;
+            }
+            part.chunks.push(chunk.clone());
         }
-        part.is_last = chunks.peek().is_none();
-        next = (!part.is_last).then_some(number + 1);
-        Some(part)
-    })
+        part.is_last = part.chunks.len() == self.remaining.len();
+        part
+    }
+
+    /// Records that the peer has acknowledged the current part.
+    fn advance(&mut self, part: &SnapshotProto) {
+        self.remaining.drain(..part.chunks.len());
+        self.offset += part.chunks.len() as u64;
+        self.bytes_max = (self.bytes_max + PART_GROWTH_BYTES).min(PART_BYTES);
+    }
+
+    /// Records that the current part has failed.
+    fn shrink(&mut self, part: &SnapshotProto) {
+        self.bytes_max = part.chunks.iter().map(Bytes::len).sum::<usize>() / 2;
+    }
+
+    /// Returns true if no chunk remains. An empty snapshot still needs one part.
+    fn is_finished(&self) -> bool {
+        self.remaining.is_empty()
+    }
+
+    fn install_time(&self) -> Duration {
+        let parts = u32::try_from(self.total_bytes / PART_BYTES).unwrap_or(u32::MAX);
+        INSTALL_TIME + INSTALL_TIME_PER_PART * parts
+    }
 }
 
 #[cfg(test)]
@@ -446,13 +502,18 @@ mod tests {
             let snapshot = GroupSnapshot { meta: SnapshotMeta::default(), snapshot };
             let vote = Vote::new_committed(3, 1);
             let mut receiver = SnapshotReceiver::default();
-            let mut assembled = None;
-            for part in parts(&vote, &snapshot) {
-                assert!(assembled.is_none(), "received a part after the last one");
+            let mut parts = Parts::new(&vote, &snapshot);
+            let assembled = loop {
+                let part = parts.current();
                 assert_eq!(part.time, 77);
                 assert!(part.chunks.len() <= 1 || part.encoded_len() < PART_BYTES + 1_024);
-                assembled = receiver.push_part(part).unwrap();
-            }
+                parts.advance(&part);
+                let assembled = receiver.push_part(part).unwrap();
+                if parts.is_finished() {
+                    break assembled;
+                }
+                assert_eq!(assembled, None);
+            };
             assert_eq!(assembled, Some(chunks));
         }
     }

@@ -146,7 +146,7 @@ pub(crate) struct VoteReplyProto {
     pub(crate) last: Option<LogIdProto>,
 }
 
-/// One numbered part of a snapshot.
+/// Consecutive chunks of a snapshot.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SnapshotProto {
     #[prost(message, optional, tag = "1")]
@@ -155,8 +155,9 @@ pub(crate) struct SnapshotProto {
     pub(crate) last: Option<LogIdProto>,
     #[prost(message, optional, tag = "3")]
     pub(crate) membership: Option<MembershipProto>,
+    /// The index of the first chunk in the snapshot.
     #[prost(uint64, tag = "4")]
-    pub(crate) part: u64,
+    pub(crate) offset: u64,
     #[prost(bool, tag = "5")]
     pub(crate) is_last: bool,
     #[prost(bytes = "bytes", repeated, tag = "6")]

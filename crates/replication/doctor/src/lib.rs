@@ -227,22 +227,30 @@ fn check_node(sample: &Sample, development: bool, now_ms: i64, findings: &mut Fi
             "free up disk space; writes are rejected when free space falls below the reserve",
         );
     }
-    let (alarms, differences) = (info.node.alarms, info.node.digest_mismatches);
-    let message = if alarms == 0 {
-        "none since startup".to_owned()
-    } else {
-        format!("{alarms} since startup, including {differences} state mismatches")
+    check_alarms(sample, findings);
+    voters::check_participation(sample, findings);
+    check_fenced_accounts(sample, findings);
+    check_injected_faults(sample, development, findings);
+}
+
+/// Reports the alarms that need an operator even after their cause has ended: those about lost,
+/// damaged, forked or forged data. A wrong clock has checks of its own for as long as it lasts.
+fn check_alarms(sample: &Sample, findings: &mut Findings) {
+    let node = &sample.info.node;
+    let alarms = node.alarms.saturating_sub(node.clock_alarms);
+    let differences = node.digest_mismatches;
+    let message = match (alarms, node.clock_alarms) {
+        (0, 0) => "none since startup".to_owned(),
+        (0, clock_alarms) => format!("none since startup, apart from {clock_alarms} about clocks"),
+        _ => format!("{} since startup, including {differences} state mismatches", node.alarms),
     };
     findings.add(
         level(differences > 0, alarms > 0),
         "alarms",
-        name,
+        &sample.name,
         message,
         "look up the errors from the node's log in docs/guides/monitoring.md#alarm-reference",
     );
-    voters::check_participation(sample, findings);
-    check_fenced_accounts(sample, findings);
-    check_injected_faults(sample, development, findings);
 }
 
 /// Reports accounts whose state differs from the voters'.

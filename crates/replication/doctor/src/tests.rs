@@ -170,7 +170,6 @@ fn reports_each_problem_at_its_level() {
         problems_after(|s| s.info.node.disk_available = Some(1 << 31)),
         [(Level::Warn, "disk")]
     );
-    assert_eq!(problems_after(|s| s.info.node.alarms = 1), [(Level::Warn, "alarms")]);
     assert_eq!(
         problems_after(|s| s.info.node.faulty_links.push("a to b".to_owned())),
         [(Level::Fail, "links")],
@@ -571,4 +570,17 @@ fn confirmed_directory_comes_before_the_furthest() {
     };
     assert!(age(Some(0), 40) < age(None, 106));
     assert!(age(None, 106) < age(Some(3_600), 40), "a removed node has kept running");
+}
+
+#[test]
+fn an_alarm_outlasts_its_cause_unless_it_is_about_a_clock() {
+    assert_eq!(problems_after(|s| s.info.node.alarms = 1), [(Level::Warn, "alarms")]);
+    let with_clock_alarm = |total| {
+        problems_after(|s| {
+            s.info.node.alarms = total;
+            s.info.node.clock_alarms = 1;
+        })
+    };
+    assert_eq!(with_clock_alarm(1), []);
+    assert_eq!(with_clock_alarm(2), [(Level::Warn, "alarms")]);
 }

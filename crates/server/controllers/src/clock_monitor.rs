@@ -107,6 +107,7 @@ impl ClockMonitor {
         {
             let detail = skewed.describe_skew(cluster.me);
             tracing::error!(detail, "clock is skewed; not leading or issuing credentials");
+            metrics.clock_alarms.inc();
             metrics.alarms.inc();
             (self.alarm_sink)(detail);
         }
@@ -135,6 +136,7 @@ impl ClockMonitor {
                     group.0
                 );
                 tracing::error!(detail, "Raft group's time is ahead of the clocks");
+                metrics.clock_alarms.inc();
                 metrics.alarms.inc();
                 (self.alarm_sink)(detail);
             }

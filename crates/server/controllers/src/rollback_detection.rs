@@ -493,6 +493,11 @@ impl RollbackDetection {
             // Two nodes have run with this ID concurrently. The one that the peers do not know
             // restarts, and fails to start if the other is still running.
             if !responses.is_connected(counters.run) {
+                // The other may have acknowledged entries under this store's Raft IDs, and the
+                // check at startup misses that if this store's count has caught up.
+                if forgotten.is_some() && !forks::has_fork_branch(cluster) {
+                    counters.status.mark_rolled_back().await?;
+                }
                 cluster.set_status(NodeStatus::RestartRequired(NotServing::DuplicateNode));
             }
             return Ok(());

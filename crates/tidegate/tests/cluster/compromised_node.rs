@@ -177,8 +177,10 @@ async fn compromised_replica_cannot_forge_data() {
             cluster.metric(node, ALARMS) >= alarms + 5
         })
         .await;
-        let log = fs::read_to_string(cluster.log(node)).unwrap();
-        assert!(log.contains("n5 sent a forgery of n2.77:1"), "the log names the sender");
+        eventually("the log names the sender", async || {
+            cluster.logged(node, "n5 sent a forgery of n2.77:1") > 0
+        })
+        .await;
         // This one is reported only while the node's directory is fresh.
         eventually("a signature of a non-voter raises an alarm", async || {
             send_gossip(&cluster, node, LinkChannel::Bulk, &[self_signed(next.clone())]).await;

@@ -190,9 +190,13 @@ async fn check_replica_link(cluster: &Cluster) {
     let status = trailers.iter().find(|trailer| trailer.name == "grpc-status").unwrap();
     assert_eq!(Code::from_bytes(&status.value), Code::PermissionDenied);
 
-    let links = join_all((0..12).map(|_| RawLink::claiming(cluster, 5, 5, 1))).await;
-    let mut errors = links.iter().filter_map(|link| link.as_ref().err());
-    assert!(errors.any(|error| error.code() == Code::ResourceExhausted));
+    // On a slow machine, the first links fall silent and close before the last ones open.
+    eventually("the node refuses a further link", async || {
+        let links = join_all((0..12).map(|_| RawLink::claiming(cluster, 5, 5, 1))).await;
+        let mut errors = links.iter().filter_map(|link| link.as_ref().err());
+        errors.any(|error| error.code() == Code::ResourceExhausted)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::{Alarm, Channel, MergeId, Output, Replica};
-use crate::{Clock, Dot, GroupId, Message, NodeId, Origin};
+use crate::{Clock, Dot, GroupId, Message, NodeId, Origin, PropagationEvent};
 
 impl Replica {
     /// Reports that a batch and all earlier ones are durable.
@@ -100,6 +100,35 @@ impl Replica {
         self.outputs.extend(events.into_iter().map(Output::Propagated));
         for (group, digest) in digests {
             self.compare_digest(from, *group, published.latest_of_group(*group), digest);
+        }
+    }
+
+    /// Measures the commits that the other voters acknowledged before this node recorded them.
+    pub(super) fn measure_early_acks(&mut self, origin: Origin) {
+        let voters = origin.group().and_then(|group| self.members.voters().get(&group));
+        for voter in voters.into_iter().flatten().filter_map(|node| self.members.get(*node)) {
+            let Some(peer) = self.peers.get(&voter.node) else { continue };
+            let Some(at) = peer.heard_at else { continue };
+            let published = Clock::from_iter([(origin, peer.published.get(origin))]);
+            let events = self.propagation.record_ack(at, voter.node, &voter.region, &published);
+            self.outputs.extend(events.into_iter().map(Output::Propagated));
+        }
+    }
+
+    /// Measures the arrivals that only the voters' reports show. A read replica receives no
+    /// acknowledgments from the other replicas.
+    pub(super) fn measure_reported_acks(&mut self, now: Duration) {
+        let origins = self.propagation.origins();
+        if origins.is_empty() {
+            return;
+        }
+        for member in self.members.iter().filter(|member| member.node != self.config.me) {
+            let position = |&origin| (origin, self.published_position(member.node, origin));
+            let published: Clock = origins.iter().map(position).collect();
+            for event in self.propagation.record_ack(now, member.node, &member.region, &published) {
+                let event = PropagationEvent { is_reported: true, ..event };
+                self.outputs.push_back(Output::Propagated(event));
+            }
         }
     }
 

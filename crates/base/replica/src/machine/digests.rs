@@ -97,6 +97,7 @@ impl Replica {
             // Reports that refer to unknown positions state too little, and must be sent again.
             let version = if is_complete { version } else { 0 };
             self.record_reports(from, version, published, exchange.reports);
+            self.measure_reported_acks(now);
         }
     }
 

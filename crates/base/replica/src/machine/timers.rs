@@ -85,7 +85,7 @@ impl Replica {
         self.timers.round = Some(start + self.config.anti_entropy_interval);
         self.timers.remaining = self.hub_ids().collect();
         self.timers.reporter = if self.is_directory_voter() { None } else { self.next_reporter() };
-        self.propagation.prune(&self.linked_ids());
+        self.propagation.prune(&self.peer_ids());
         self.pulls.retain_attempts(|origin, after| {
             let is_known = origin.group().is_some_and(|g| self.members.voters().contains_key(&g));
             is_known && after == self.merged.get(origin)

@@ -99,3 +99,9 @@ async fn appends_shrink_to_one_entry_after_timeouts() {
     let (_, is_restored) = catch_up(20, ENTRY_BYTES + SMALL_BYTES).await;
     assert!(!is_restored);
 }
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_parts_shrink_after_a_timeout() {
+    let (_, is_restored) = catch_up(400, 4 * ENTRY_BYTES + SMALL_BYTES).await;
+    assert!(is_restored);
+}

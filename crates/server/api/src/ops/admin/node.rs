@@ -99,6 +99,7 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         disk_available: cluster.store().engine().available_bytes(),
         disk_reserve: cluster.config.store.reserve_bytes,
         alarms: cluster.metrics.alarms.get(),
+        clock_alarms: cluster.metrics.clock_alarms.get(),
         digest_mismatches: cluster.metrics.digest_mismatches.get(),
         staleness_soft: Some(wire::duration(staleness_soft)),
         propagation_model: if model == PropagationModel::Instant {
