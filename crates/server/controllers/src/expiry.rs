@@ -18,12 +18,14 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_hours(1);
+/// A round is skipped if the wall clock has jumped by more than this since the last one.
+const CLOCK_STEP_MAX: Duration = Duration::from_mins(1);
 
 /// Proposes empty changes to the Raft groups that this node leads.
 #[derive(Default)]
 pub(crate) struct Expiry {
-    /// The monotonic time of the next round.
-    next_round: Option<Duration>,
+    /// The monotonic and the wall-clock time at which the current interval began.
+    last_round: Option<(Duration, Duration)>,
 }
 
 impl Controller for Expiry {
@@ -32,11 +34,17 @@ impl Controller for Expiry {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let now = cluster.platform.monotonic();
-        let next_round = *self.next_round.get_or_insert(now + INTERVAL);
-        if now < next_round {
-            return Ok(Requeue::After(next_round.saturating_sub(now)));
+        let wall = Duration::from_millis(cluster.platform.wall().0);
+        let (started, started_wall) = *self.last_round.get_or_insert((now, wall));
+        let elapsed = now.saturating_sub(started);
+        if elapsed < INTERVAL {
+            return Ok(Requeue::After(INTERVAL.saturating_sub(elapsed)));
         }
-        self.next_round = Some(now + INTERVAL);
+        self.last_round = Some((now, wall));
+        // An entry fixes its Raft group's time, and nobody corrects a sole voter's clock.
+        if wall.abs_diff(started_wall + elapsed) > CLOCK_STEP_MAX {
+            return Ok(Requeue::After(INTERVAL));
+        }
         let groups: Vec<GroupId> =
             cluster.views.load().directory.placements().map(|p| GroupId(p.group)).collect();
         for group in groups.into_iter().filter(|group| cluster.leads(*group)) {
