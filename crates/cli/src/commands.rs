@@ -9,6 +9,7 @@ pub mod client;
 mod compliance;
 mod confirm;
 mod credentials;
+mod descriptors;
 mod doctor;
 mod document;
 pub mod environment;

@@ -3,10 +3,10 @@
 import argparse
 import os
 
-from benchmarks import console_viewer, reset
+from benchmarks import console_viewer, reset, scaling
 from support.tools import isolate_environment
 
-BENCHMARKS = {"reset": reset.run, "console-viewer": console_viewer.run}
+BENCHMARKS = {"reset": reset.run, "console-viewer": console_viewer.run, "scaling": scaling.run}
 
 parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
 parser.add_argument("name", choices=BENCHMARKS)

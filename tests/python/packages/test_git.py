@@ -41,11 +41,12 @@ def installed(tmp_path: pathlib.Path) -> pathlib.Path:
         shutil.copy(given, binary)
         return binary
     require("cargo", "git")
-    (command,) = re.findall(r"(?m)^ +(cargo install .*)", (REPOSITORY / "README.md").read_text())
+    readme = (REPOSITORY / "README.md").read_text()
+    (command,) = re.findall(r"(?m)^ +(\w+=1 cargo install .*)", readme)
     url = commit_checkout(tmp_path / "tidegate.git")
     arguments = [url if word == "URL" else word for word in command.split()]
     env = {name: value for name, value in os.environ.items() if not BUILD_SETTING.match(name)}
-    run(*arguments, "--root", tmp_path / "root", cwd=tmp_path, env=env)
+    run("env", *arguments, "--root", tmp_path / "root", cwd=tmp_path, env=env)
     return binary
 
 

@@ -86,8 +86,8 @@ impl SearchTerms {
     fn from_filter(filter: &Filter) -> Self {
         let id = filter.attributes.iter().find(|(attribute, _)| *attribute == Attribute::EventId);
         let attributes = id.map_or(&filter.attributes[..], core::slice::from_ref);
-        let terms =
-            attributes.iter().map(|(attribute, value)| attribute.term(filter.account, value));
+        let indexed = attributes.iter().filter(|(attribute, _)| attribute.is_indexed());
+        let terms = indexed.map(|(attribute, value)| attribute.term(filter.account, value));
         Self { terms: terms.collect(), is_id: id.is_some() }
     }
 }

@@ -40,6 +40,26 @@ fn search_all(archive: &Archive, filter: &Filter, limit: usize) -> Vec<LoggedEve
     }
 }
 
+#[test]
+fn failures_are_found_without_an_index_term() {
+    let archive = Archive::in_memory().unwrap();
+    // More blocks than one page opens.
+    for time in 0..20 {
+        let mut events = vec![event(2 * time, time.into())];
+        match time {
+            1 => events[0].fail("AccessDenied", ""),
+            2 => events[0].fail("", "No username found"),
+            _ => {}
+        }
+        archive.append(&blocks(1, BlockKind::Requests, events), &[], 9).unwrap();
+    }
+    let count = |value: &str| {
+        let attributes = vec![(Attribute::Failed, value.to_owned())];
+        search_all(&archive, &Filter { attributes, ..filter() }, 9).len()
+    };
+    assert_eq!((count("true"), count("false")), (2, 18));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]

@@ -134,6 +134,7 @@ impl EventFilters {
             ("AccessKeyId", self.key.as_deref()),
             ("Session", self.session.as_deref()),
             ("ErrorCode", self.error.as_deref().or(self.denied.then_some("AccessDenied"))),
+            ("Failed", self.failed.then_some("true")),
             ("ReadOnly", self.changes.then_some("false")),
             ("Category", self.decisions.then_some("Data")),
         ];
@@ -308,30 +309,15 @@ fn warnings(request: &LookupEventsRequest, page: &LookupEventsResponse) -> Vec<S
     page.gaps.iter().map(describe_gap).chain(shortened).chain(caveats).collect()
 }
 
-/// Returns true unless `--failed` excludes the record. The search index has only error codes, so
-/// the client applies that filter.
-fn is_selected(record: &Value, only_failed: bool) -> bool {
-    !only_failed || Outcome::of(record).failure().is_some()
-}
-
 async fn search(
-    request: LookupEventsRequest,
-    limit: usize,
-    globals: &GlobalOptions,
-) -> Result<Found, BoxError> {
-    search_selected(request, limit, false, globals).await
-}
-
-async fn search_selected(
     mut request: LookupEventsRequest,
     limit: usize,
-    only_failed: bool,
     globals: &GlobalOptions,
 ) -> Result<Found, BoxError> {
     let (client, mut found) = (connect(globals).await?, Found::default());
     let mut printed = BTreeSet::new();
     loop {
-        let wanted = if only_failed { usize::MAX } else { limit - found.records.len() };
+        let wanted = limit - found.records.len();
         request.page_size = u32::try_from(wanted.min(1_000))?;
         let page = client.send(&request).await?;
         for warning in warnings(&request, &page) {
@@ -342,8 +328,9 @@ async fn search_selected(
         }
         let covered_since = page.covered_since.ok_or("the response has no search period")?;
         found.covered_since = whole_seconds(covered_since);
-        let records = page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?;
-        found.records.extend(records.into_iter().filter(|record| is_selected(record, only_failed)));
+        for event in &page.events {
+            found.records.push(parse_record(event)?);
+        }
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() && found.records.len() <= limit {
             return Ok(found);
@@ -376,7 +363,6 @@ async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), Bo
             notice!("{warning}");
         }
         if let Some(record) = response.event.as_ref().map(parse_record).transpose()?
-            && is_selected(&record, filters.failed)
             && !print_structured_item(globals.output, &record)?
         {
             print(&(row(&record).join("  ") + "\n"))?;
@@ -406,7 +392,7 @@ pub(crate) async fn run(
             let mut request = new_request(filters.account.clone(), filters.attributes(), since);
             request.end_time = until.map(Into::into);
             let limit = globals.max_items.clamp(1, limit as usize);
-            let found = search_selected(request, limit, filters.failed, globals).await?;
+            let found = search(request, limit, globals).await?;
             print_result(globals.output, &json!({ "Records": found.records }), || found.to_text())?;
         }
         AuditCommand::Show { event_id, account, since } => {

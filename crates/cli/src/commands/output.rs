@@ -1,16 +1,14 @@
 //! JSON and YAML output, and the functions through which all output passes. They escape whatever
 //! could control a terminal. Human-readable output is in `human.rs`.
 
-use std::{io::Write as _, sync::LazyLock};
+use std::io::Write as _;
 
 use prost::Message;
-use prost_reflect::{
-    DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions,
-};
+use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::Value;
 use tidegate_base::text::{escape, escape_multiline};
 
-use super::BoxError;
+use super::{BoxError, descriptors};
 
 /// Output format of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -22,14 +20,6 @@ pub enum OutputFormat {
     Json,
     /// Like json, in YAML
     Yaml,
-}
-
-/// Returns the descriptors of the gRPC API.
-pub(crate) fn descriptor_pool() -> Result<DescriptorPool, BoxError> {
-    // Decoding takes milliseconds, and a list needs the descriptors for each of its items.
-    static POOL: LazyLock<Result<DescriptorPool, DescriptorError>> =
-        LazyLock::new(|| DescriptorPool::decode(tidegate_proto::FILE_DESCRIPTORS));
-    Ok(POOL.as_ref().map_err(ToString::to_string)?.clone())
 }
 
 /// Converts a message to JSON, including fields that have default values.
@@ -48,7 +38,7 @@ pub(crate) fn proto_to_json(name: &str, message: &impl Message) -> Result<Value,
 
 /// Converts a generated message to a reflective one.
 pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMessage, BoxError> {
-    let descriptor: MessageDescriptor = descriptor_pool()?
+    let descriptor: MessageDescriptor = descriptors::pool()?
         .get_message_by_name(name)
         .ok_or_else(|| format!("message {name} not found in the protobuf descriptors"))?;
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)

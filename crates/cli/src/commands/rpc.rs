@@ -5,13 +5,13 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use serde_json::Value;
 use tidegate_client::{CallError, Client, Operation};
 
-use super::{BoxError, output, report::WriteError};
+use super::{BoxError, descriptors, output, report::WriteError};
 
 /// Looks up a method by its path, `package.Service/Method`, which may start with a slash.
 pub(super) fn method(path: &str) -> Result<MethodDescriptor, BoxError> {
     let not_found = || format!("method {path} not found in the protobuf descriptors");
     let (service, name) = path.trim_start_matches('/').split_once('/').ok_or_else(not_found)?;
-    let service = output::descriptor_pool()?.get_service_by_name(service).ok_or_else(not_found)?;
+    let service = descriptors::pool()?.get_service_by_name(service).ok_or_else(not_found)?;
     let found = service.methods().find(|method| method.name() == name);
     Ok(found.ok_or_else(not_found)?)
 }

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn verbs_match_protobuf_descriptors() {
-    let pool = output::descriptor_pool().unwrap();
+    let pool = descriptors::pool().unwrap();
     for verb in verbs::all() {
         let (service, name) = verb.method.split_once('/').unwrap();
         let service = pool.get_service_by_name(service).unwrap();
@@ -49,7 +49,7 @@ fn verbs_match_protobuf_descriptors() {
 
 #[test]
 fn every_rpc_has_a_command() {
-    let pool = output::descriptor_pool().unwrap();
+    let pool = descriptors::pool().unwrap();
     // `tidegate whoami`, `backup create`, `key token` and `cluster decommission`.
     let handwritten = [
         "GetCallerIdentity",

@@ -26,6 +26,7 @@
 //! # Ok::<(), tidegate_policy_analysis::cases::CaseFileError>(())
 //! ```
 
+mod cache;
 mod check;
 mod context;
 mod document;

@@ -88,13 +88,39 @@ impl Glob {
     /// Returns `true` if this matches everything that `other` matches. May return false negatives,
     /// but never false positives.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        !self.prefix_differs(other) && compare_suffixes(&self.0, &other.0, suffix_covers)
+        match without_common_prefix(&self.0, &other.0) {
+            ([Step::Star], _) => true,
+            ([Step::Char(_), ..], _) => false,
+            (left, right) => {
+                !self.prefix_differs(other) && compare_suffixes(left, right, suffix_covers)
+            }
+        }
     }
 
     /// Returns `true` if some string matches both patterns.
     pub(crate) fn intersects(&self, other: &Self) -> bool {
-        !self.prefix_differs(other) && compare_suffixes(&self.0, &other.0, suffixes_intersect)
+        match without_common_prefix(&self.0, &other.0) {
+            ([Step::Star], _) | (_, [Step::Star]) => true,
+            (left, right) => {
+                !self.prefix_differs(other) && compare_suffixes(left, right, suffixes_intersect)
+            }
+        }
     }
+}
+
+/// Removes the literal characters that both patterns start with, which affect no comparison.
+fn without_common_prefix<'a>(
+    mut left: &'a [Step],
+    mut right: &'a [Step],
+) -> (&'a [Step], &'a [Step]) {
+    while let [Step::Char(first), left_rest @ ..] = left
+        && let [Step::Char(second), right_rest @ ..] = right
+        && first == second
+    {
+        left = left_rest;
+        right = right_rest;
+    }
+    (left, right)
 }
 
 /// The results for two suffixes after their first steps are skipped.

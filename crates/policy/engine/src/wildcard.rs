@@ -135,6 +135,11 @@ fn search_long<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&
 
 /// Returns `true` if `pattern` matches everything that `other` matches. May return false negatives.
 pub fn wildcard_covers(pattern: &str, other: &str) -> bool {
+    // Callers compare all pairs of a list, and most pairs differ before the first wildcard.
+    let head = pattern.bytes().take_while(|byte| !matches!(byte, b'*' | b'?'));
+    if head.zip(other.bytes()).any(|(expected, found)| expected != found) {
+        return false;
+    }
     let (pattern, other): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), other.chars().collect());
     let (mut index, mut read) = (0, 0);

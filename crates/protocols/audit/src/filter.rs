@@ -38,6 +38,8 @@ pub enum Attribute {
     Principal = 12,
     /// `Management` or `Data`. A request that a gateway denied matches both.
     Category = 13,
+    /// `true` or `false`: whether the request failed or was denied, with or without an error code.
+    Failed = 14,
 }
 
 /// One step of FNV-1a.
@@ -47,7 +49,7 @@ fn fnv_step(hash: u64, byte: u8) -> u64 {
 
 impl Attribute {
     /// The attribute names for `LookupEvents`: AWS's eight, followed by Tidegate's own.
-    pub const NAMES: [(&str, Self); 13] = [
+    pub const NAMES: [(&str, Self); 14] = [
         ("EventId", Self::EventId),
         ("EventName", Self::EventName),
         ("ReadOnly", Self::ReadOnly),
@@ -61,7 +63,14 @@ impl Attribute {
         ("Session", Self::Session),
         ("Principal", Self::Principal),
         ("Category", Self::Category),
+        ("Failed", Self::Failed),
     ];
+
+    /// Returns true if the index has terms for this attribute. A search checks any other attribute
+    /// on each event that the indexed ones select, which also works for the logs of old versions.
+    pub fn is_indexed(self) -> bool {
+        self != Self::Failed
+    }
 
     /// Looks up an attribute by name.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -123,6 +132,7 @@ impl Attribute {
                     value(code);
                 }
             }
+            Self::Failed => value(if event.failure().is_some() { "true" } else { "false" }),
             Self::SourceIpAddress => value(&event.address),
             Self::Session if identity.issued == 0 => {}
             Self::Session => [&*identity.name, &identity.access_key].into_iter().for_each(value),
@@ -188,7 +198,10 @@ impl BlockIndex {
         self.times = Some((oldest.min(event.time), newest.max(event.time)));
         self.tally.add(event);
         self.ids.push(id_term(event.account, &event.id));
-        for (_, attribute) in Attribute::NAMES.iter().filter(|(_, a)| *a != Attribute::EventId) {
+        for (_, attribute) in &Attribute::NAMES {
+            if *attribute == Attribute::EventId || !attribute.is_indexed() {
+                continue;
+            }
             let mut add = |value: &str| {
                 if value.is_empty() {
                     return;

@@ -7,7 +7,7 @@ use core::fmt;
 use serde_json::Value;
 use tidegate_authn::is_own_service;
 
-use crate::{AuthenticationFailure, OUTCOME, alarms};
+use crate::{AuthenticationFailure, Event, OUTCOME, alarms};
 
 /// The result of the request that a `CloudTrail` record describes. Its text is not trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,18 +33,16 @@ impl<'a> Outcome<'a> {
     pub fn of(record: &'a Value) -> Self {
         let text = |pointer| record.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let fact = |name| record.get("additionalEventData")?.get(name)?.as_str();
-        let mut errors = ["/errorCode", "/errorMessage"].into_iter().map(text);
-        if let Some(error) = errors.find(|error| !error.is_empty()) {
+        let report = (text("/eventType") == "AwsServiceEvent").then(|| text("/eventName"));
+        if let Some(error) = failure(text("/errorCode"), text("/errorMessage"), report) {
             // A caller can send a parameter with this name, but only to Tidegate's own services.
             let is_forwarded = record.pointer("/requestParameters/auditOnly").is_some()
                 && (text("/eventCategory") == "Data" || is_other_service(text("/eventSource")));
             return if is_forwarded { Self::NotEnforced(error) } else { Self::Failed(error) };
         }
-        if text("/eventType") == "AwsServiceEvent" {
-            return match text("/eventName") {
+        if let Some(name) = report {
+            return match name {
                 alarms::EVENT_NAME => Self::Alarm(fact(alarms::RULE).unwrap_or(alarms::EVENT_NAME)),
-                // A sum of failures with different codes has none.
-                AuthenticationFailure::EVENT_NAME => Self::Failed("Failed authentication"),
                 NOT_RECORDED_EVENT_NAME => Self::NotRecorded,
                 _ => Self::Succeeded,
             };
@@ -76,6 +74,26 @@ impl<'a> Outcome<'a> {
     }
 }
 
+/// Returns the error of an event, if it has one. `report` is its name if it is the cluster's own.
+fn failure<'a>(code: &'a str, message: &'a str, report: Option<&str>) -> Option<&'a str> {
+    if !code.is_empty() {
+        Some(code)
+    } else if !message.is_empty() {
+        Some(message)
+    } else {
+        // A sum of failures with different codes has none.
+        (report == Some(AuthenticationFailure::EVENT_NAME)).then_some("Failed authentication")
+    }
+}
+
+impl Event {
+    /// Returns [`Outcome::failure`] of this event's record, without building the record.
+    pub fn failure(&self) -> Option<&str> {
+        let report = self.is_report.then_some(self.name.as_str());
+        failure(&self.error_code, &self.error_message, report)
+    }
+}
+
 /// The name of the event that counts the requests that have no record of their own.
 pub const NOT_RECORDED_EVENT_NAME: &str = "RequestsNotRecorded";
 
@@ -100,14 +118,16 @@ impl fmt::Display for Outcome<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Event, LoggedEvent};
+    use crate::LoggedEvent;
 
     #[track_caller]
     fn check(operation: &str, change: impl FnOnce(&mut Event), expected: &str) {
         let (service, name) = operation.split_once(':').unwrap();
         let mut event = Event { service: service.into(), name: name.into(), ..Event::default() };
         change(&mut event);
-        let record = LoggedEvent { event, node: 1, sequence: 1, is_recovered: false }.record();
+        let logged = LoggedEvent { event, node: 1, sequence: 1, is_recovered: false };
+        let record = logged.record();
+        assert_eq!(Outcome::of(&record).failure(), logged.event.failure());
         assert_eq!(Outcome::of(&record).to_string(), expected);
     }
 

@@ -23,6 +23,9 @@
 //! ```
 //!
 //! To use the generated gRPC clients directly, build their requests with [`Client::sign`].
+//!
+//! A short-lived program starts sooner if it is built with `AWS_LC_SYS_NO_JITTER_ENTROPY=1`. The
+//! TLS library then seeds its random numbers from the kernel, without measuring the CPU's jitter.
 
 mod agent;
 mod call;

@@ -354,22 +354,18 @@ pub(crate) async fn by_id(ctx: &PageContext<'_>, id: &str) -> Result<Event, Cons
 
 /// Returns the latest changes to an entity, or to the whole account if `arn` is empty.
 pub(crate) async fn changes(ctx: &PageContext<'_>, arn: &str) -> Result<Vec<Event>, ConsoleError> {
-    let mut found =
-        search(ctx, lookup_request(&[("ReadOnly", "false"), ("ResourceName", arn)], 50)).await?;
+    let writes = [("ReadOnly", "false"), ("Failed", "false"), ("ResourceName", arn)];
+    let mut found = search(ctx, lookup_request(&writes, 50)).await?;
     let is_change = |event: &Event| {
-        !event.has_failed()
-            && (event.get("/eventSource").starts_with("iam.")
-                || SUMMARY_TEMPLATES.iter().any(|(name, _)| *name == event.name()))
+        event.get("/eventSource").starts_with("iam.")
+            || SUMMARY_TEMPLATES.iter().any(|(name, _)| *name == event.name())
     };
     found.events.retain(is_change);
     // Sign-ins count as writes and may have filled the page.
     if found.events.len() < TIMELINE_MAX && !found.next.is_empty() {
-        let iam_only =
-            [("ReadOnly", "false"), ("ResourceName", arn), ("EventSource", "iam.amazonaws.com")];
+        let iam_only = [writes.as_slice(), &[("EventSource", "iam.amazonaws.com")]].concat();
         let mut more = search(ctx, lookup_request(&iam_only, 50)).await?.events;
-        more.retain(|event| {
-            is_change(event) && found.events.iter().all(|e| e.record != event.record)
-        });
+        more.retain(|event| found.events.iter().all(|e| e.record != event.record));
         found.events.extend(more);
         found.events.sort_by_key(|event| core::cmp::Reverse(event.time()));
     }

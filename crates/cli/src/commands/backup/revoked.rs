@@ -141,8 +141,11 @@ impl AuditLogArgs {
             is_confirmed: !backup.header().unconfirmed,
             indexes: backup.groups().map(|(group, index)| (group.0, index)).collect(),
         };
-        let snapshot =
-            Snapshot { directory: backup.directory()?, accounts: backup.accounts()?, point };
+        let snapshot = Snapshot {
+            directory: backup.directory()?,
+            accounts: backup.accounts()?.clone(),
+            point,
+        };
         let BackupPoint { time, is_confirmed, .. } = snapshot.point;
         let since = if is_confirmed { time.saturating_sub(MARGIN_MILLIS) } else { 0 };
         // Earlier files are those of the cluster that this one was restored from.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Loader, document,
+    Loader,
+    cache::PolicyCache,
+    document,
     report::{Mismatch, Verdict},
     resolve::ResolvedCase,
     schema::{CaseSpec, DecidedBy, ErrorSpec, Expected, FileSpec, KindSpec, OneOrMany},
@@ -16,11 +18,16 @@ use tidegate_policy::{
 };
 
 /// Runs one case. A case that is marked `known` is expected to fail, and fails if it passes.
-pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> Verdict {
+pub(crate) fn run_case(
+    file: &FileSpec,
+    case: &CaseSpec,
+    loader: Loader<'_>,
+    cache: &PolicyCache,
+) -> Verdict {
     let mismatches = if case.document.is_some() {
         check_document(file, case, loader).into_iter().collect()
     } else {
-        match ResolvedCase::new(file, case, loader) {
+        match ResolvedCase::new(file, case, loader, cache) {
             Ok(inputs) => {
                 let check = |request| compare(case, &inputs, &request);
                 inputs.requests().filter_map(check).collect()

@@ -1,10 +1,10 @@
 //! Resolves the policies in a test case: JSON strings, inline YAML and references.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_yaml::Value as Yaml;
 
-use super::schema::{KindSpec, OrderedMap};
+use super::{cache::PolicyCache, schema::KindSpec};
 use crate::service_control::{FULL_ACCESS, FULL_ACCESS_NAME};
 use tidegate_base::Arn;
 use tidegate_policy::{
@@ -42,7 +42,7 @@ pub(crate) struct PolicyText {
 
 /// Resolves the value of a policy field. Inline policies are called `default_name`.
 pub(crate) fn resolve(
-    policies: &OrderedMap<Yaml>,
+    policies: &BTreeMap<String, Yaml>,
     value: &Yaml,
     default_name: &str,
     loader: Loader<'_>,
@@ -106,13 +106,17 @@ pub fn policy_text(file: &str) -> Result<String, String> {
 
 /// Parses and compiles a policy. Errors include its name.
 pub(crate) fn compile(
-    policy: &PolicyText,
+    policy: PolicyText,
     kind: PolicyKind,
     source: PolicySource,
+    cache: &PolicyCache,
 ) -> Result<Arc<CompiledPolicy>, String> {
-    let document = PolicyDocument::parse(&policy.text, kind)
-        .map_err(|error| format!("invalid policy `{}`: {error}", policy.name))?;
-    Ok(Arc::new(CompiledPolicy::compile(source, &document)))
+    let PolicyText { name, text } = policy;
+    cache.get_or_compute((kind, source, text), |(_, source, text)| {
+        let document = PolicyDocument::parse(text, kind)
+            .map_err(|error| format!("invalid policy `{name}`: {error}"))?;
+        Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
+    })
 }
 
 /// Returns the source of an identity policy: managed if `name` is an ARN, otherwise inline in the

@@ -1,12 +1,13 @@
 //! Parses and validates a test file. Errors include the line and the case.
 
 use core::fmt;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_yaml::Value as Yaml;
 
 use super::{
     Loader,
+    cache::{Cache, PolicyCache},
     check::run_case,
     document::scalar,
     report::{CaseResult, Report},
@@ -69,6 +70,7 @@ impl CaseFile {
         let mut spec = parse_spec(file, text)?;
         check_defaults(&spec).map_err(|message| CaseFileError::new(file, message))?;
 
+        let lines_by_name = lines_by_name(text);
         let mut seen = BTreeSet::new();
         let mut lines = Vec::with_capacity(spec.cases.len());
         for (index, case) in spec.cases.iter_mut().enumerate() {
@@ -77,7 +79,7 @@ impl CaseFile {
                 return Err(CaseFileError::new(file, format!("case {} has no name", index + 1)));
             };
 
-            let line = line_of(text, name);
+            let line = lines_by_name.get(name.as_str()).copied();
             let is_duplicate = !seen.insert(name.clone());
             let problem =
                 if is_duplicate { Some("duplicate case name") } else { find_conflict(case) };
@@ -112,12 +114,15 @@ impl CaseFile {
 
     /// Runs every case.
     pub fn run(&self, loader: Loader<'_>) -> Report {
+        let files = Cache::new();
+        let load_once = |name: &str| files.get_or_compute(name.to_owned(), |_| loader(name));
+        let policies = PolicyCache::new();
         let results = self.spec.cases.iter().zip(&self.lines).map(|(case, line)| CaseResult {
             name: case.name.clone().unwrap_or_default(),
             line: line.unwrap_or_default(),
             source: case.source.clone().or_else(|| self.spec.source.clone()),
             covers: case.covers.clone().unwrap_or_default().0,
-            verdict: run_case(&self.spec, case, loader),
+            verdict: run_case(&self.spec, case, &load_once, &policies),
         });
         Report { file: self.file.clone(), results: results.collect() }
     }
@@ -129,8 +134,10 @@ impl CaseFile {
         loader: Loader<'a>,
     ) -> impl Iterator<Item = (&'a str, Result<ResolvedCase, ResolveError>)> {
         let request_cases = self.spec.cases.iter().filter(|case| case.document.is_none());
+        let policies = PolicyCache::new();
         request_cases.map(move |case| {
-            (case.name.as_deref().unwrap_or_default(), ResolvedCase::new(&self.spec, case, loader))
+            let resolved = ResolvedCase::new(&self.spec, case, loader, &policies);
+            (case.name.as_deref().unwrap_or_default(), resolved)
         })
     }
 }
@@ -216,13 +223,32 @@ fn case_name(text: &str, path: &str) -> Option<String> {
     Some(name.unwrap_or_else(|| (index + 1).to_string()))
 }
 
-/// Finds the line that declares the case `name`.
-fn line_of(text: &str, name: &str) -> Option<usize> {
-    let declares_name = |line: &str| {
-        let start = line.trim_start().trim_start_matches(['-', ' ', '{']);
-        start.strip_prefix("name:").is_some_and(|rest| rest.contains(name))
-    };
-    text.lines().position(declares_name).map(|index| index + 1)
+/// Returns the first line that declares each name.
+fn lines_by_name(text: &str) -> BTreeMap<&str, usize> {
+    let mut lines = BTreeMap::new();
+    for (index, line) in text.lines().enumerate() {
+        if let Some(name) = declared_name(line) {
+            lines.entry(name).or_insert(index + 1);
+        }
+    }
+    lines
+}
+
+/// Returns the name that a line such as `- name: first` or `- {name: first, …}` declares.
+fn declared_name(line: &str) -> Option<&str> {
+    let start = line.trim_start().trim_start_matches(['-', ' ']);
+    let value = start.trim_start_matches(['{', ' ']).strip_prefix("name:")?.trim_start();
+    for quote in ['"', '\''] {
+        if let Some(quoted) = value.strip_prefix(quote) {
+            return quoted.split(quote).next();
+        }
+    }
+    let value = value.split(" #").next()?.trim_end();
+    if start.starts_with('{') {
+        value.split([',', '}']).next().map(str::trim_end)
+    } else {
+        Some(value.trim_end_matches(','))
+    }
 }
 
 impl CaseSpec {

@@ -4,6 +4,7 @@ use tidegate_yaml::{Mapping, Value as Yaml};
 
 use super::{
     Loader,
+    cache::PolicyCache,
     principal::PrincipalSpec,
     resolve::{ResolveError, ResolvedCase},
     schema::{CaseSpec, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
@@ -71,7 +72,7 @@ impl Query {
             context: Some(OneOrMany(vec![Yaml::Mapping(context(&self.context))])),
             ..CaseSpec::default()
         };
-        ResolvedCase::new(&FileSpec::default(), &case, loader)
+        ResolvedCase::new(&FileSpec::default(), &case, loader, &PolicyCache::new())
     }
 }
 

@@ -6,6 +6,7 @@ use tidegate_yaml::Value as Yaml;
 
 use super::{
     Loader,
+    cache::PolicyCache,
     context::{request_context, session},
     document::{self, boundary_source, compile, identity_source},
     principal::PrincipalSpec,
@@ -70,6 +71,7 @@ impl ResolvedCase {
         file: &FileSpec,
         case: &CaseSpec,
         loader: Loader<'_>,
+        cache: &PolicyCache,
     ) -> Result<Self, ResolveError> {
         let spec = principal_spec(file, case)?;
         let mut principal = spec.principal().map_err(|error| error.to_string())?;
@@ -79,7 +81,8 @@ impl ResolvedCase {
             None => None,
         };
 
-        let policies = PolicyResolver { file, loader, principal: &principal }.policy_set(case)?;
+        let resolver = PolicyResolver { file, loader, cache, principal: &principal };
+        let policies = resolver.policy_set(case)?;
         // A case can assert that a level does not allow. Others would pass for the wrong reason.
         let expects_closed_level =
             case.expect == Some(Expected::ImplicitDeny) && case.decided_by == Some(DecidedBy::Scp);
@@ -173,6 +176,7 @@ fn resource_facts(
 struct PolicyResolver<'a> {
     file: &'a FileSpec,
     loader: Loader<'a>,
+    cache: &'a PolicyCache,
     principal: &'a Principal,
 }
 
@@ -290,7 +294,8 @@ impl PolicyResolver<'_> {
         source: impl Fn(&str) -> Result<PolicySource, String>,
     ) -> Result<Arc<CompiledPolicy>, ResolveError> {
         let policy = document::resolve(&self.file.policies, value, default_name, self.loader)?;
-        Ok(compile(&policy, kind, source(&policy.name)?)?)
+        let source = source(&policy.name)?;
+        Ok(compile(policy, kind, source, self.cache)?)
     }
 }
 

@@ -1,7 +1,10 @@
 //! The schema of a test file. Unknown fields are errors.
 
 use core::{fmt, marker::PhantomData};
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::{
     Deserialize, Deserializer,
@@ -23,14 +26,14 @@ pub(crate) struct FileSpec {
     #[serde(default, rename = "fragments")]
     _fragments: Option<IgnoredAny>,
     /// Policies by name.
-    #[serde(default)]
-    pub(crate) policies: OrderedMap<Yaml>,
+    #[serde(default, deserialize_with = "by_name")]
+    pub(crate) policies: BTreeMap<String, Yaml>,
     /// Principals by name.
-    #[serde(default)]
-    pub(crate) principals: OrderedMap<PrincipalSpec>,
+    #[serde(default, deserialize_with = "by_name")]
+    pub(crate) principals: BTreeMap<String, PrincipalSpec>,
     /// Request contexts by name.
-    #[serde(default)]
-    pub(crate) contexts: OrderedMap<OrderedMap<Yaml>>,
+    #[serde(default, deserialize_with = "by_name")]
+    pub(crate) contexts: BTreeMap<String, OrderedMap<Yaml>>,
     /// Default field values for all cases.
     #[serde(default)]
     pub(crate) defaults: CaseSpec,
@@ -241,10 +244,11 @@ impl<T> Default for OrderedMap<T> {
     }
 }
 
-impl<T> OrderedMap<T> {
-    pub(crate) fn get(&self, name: &str) -> Option<&T> {
-        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value)
-    }
+/// Deserializes a mapping for lookups. Unlike `BTreeMap`'s own code, it rejects duplicate keys.
+fn by_name<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, T>, D::Error> {
+    Ok(OrderedMap::<T>::deserialize(deserializer)?.0.into_iter().collect())
 }
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrderedMap<T> {
@@ -257,8 +261,9 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrderedMap<T> {
             }
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<OrderedMap<T>, A::Error> {
                 let mut entries = OrderedMap(Vec::new());
+                let mut names = BTreeSet::new();
                 while let Some(name) = map.next_key::<String>()? {
-                    if entries.get(&name).is_some() {
+                    if !names.insert(name.clone()) {
                         let message = format!("duplicate key `{name}`");
                         return Err(serde::de::Error::custom(message));
                     }

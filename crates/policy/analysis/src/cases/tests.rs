@@ -63,6 +63,31 @@ fn unknown_field_error_has_location() {
 }
 
 #[test]
+fn locates_each_case_by_its_whole_name() {
+    let text = "defaults: {expect: allowed}\ncases:\n  - name: case 10, b # note\n  \
+                - name: case 1\n  - { name: case , action: a:b }\n  - name: \"c # d\"\n";
+    let report = run("f.yaml", text, &fake_loader(&[])).unwrap();
+    let lines: Vec<_> = report.results.iter().map(|result| result.line).collect();
+    assert_eq!(lines, [3, 4, 5, 6]);
+}
+
+#[test]
+fn loads_a_shared_policy_once() {
+    let loads = core::cell::Cell::new(0);
+    let loader = |_: &str| {
+        loads.set(loads.get() + 1);
+        Ok(r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}"#.to_owned())
+    };
+    let text = format!(
+        "defaults:\n  {ADA}\n  identity: {{file: p.json}}\ncases:\n  \
+         - {{name: a, action: s3:GetObject, expect: allowed}}\n  \
+         - {{name: b, action: iam:GetUser, expect: implicitDeny}}\n"
+    );
+    assert!(run("f.yaml", &text, &loader).unwrap().passed());
+    assert_eq!(loads.get(), 1);
+}
+
+#[test]
 fn rejects_invalid_files() {
     for (text, expected) in [
         ("cases:\n  - expect: allowed\n", "f.yaml: case 1 has no name"),

@@ -158,6 +158,7 @@ impl Matcher {
     pub(crate) fn matches(&self, text: &str) -> bool {
         // Most texts differ from a pattern's literal prefix, which is much cheaper to check.
         let mut chars = text.chars();
+        let mut position: u16 = 0;
         for item in &self.0 {
             let PatternItem { class: CharClass::Exact(expected), repeated: false } = *item else {
                 break;
@@ -165,10 +166,14 @@ impl Matcher {
             if chars.next() != Some(expected) {
                 return false;
             }
+            position += 1;
+        }
+        if self.0.get(usize::from(position)..).is_some_and(|rest| rest == [many(CharClass::Any)]) {
+            return true;
         }
 
-        let mut state = self.start_state();
-        for c in text.chars() {
+        let mut state = self.state_at(position);
+        for c in chars {
             if state.is_empty() {
                 return false;
             }
@@ -178,8 +183,12 @@ impl Matcher {
     }
 
     fn start_state(&self) -> Positions {
+        self.state_at(0)
+    }
+
+    fn state_at(&self, position: u16) -> Positions {
         let mut state = Positions::new();
-        self.add_position(&mut state, 0);
+        self.add_position(&mut state, position);
         self.prune(state)
     }
 

@@ -48,7 +48,7 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut creations = Creations::default();
     if !keys.is_empty() {
         let search = audit_log::lookup_request(
-            &[("EventName", "CreateAccessKey"), ("ResourceName", arn)],
+            &[("EventName", "CreateAccessKey"), ("ResourceName", arn), ("Failed", "false")],
             50,
         );
         creations.search(ctx, search).await;
@@ -126,14 +126,14 @@ impl Creations {
 }
 
 /// Returns a search for a key's creation event by time. A search by name misses it after a rename
-/// or many denied attempts.
+/// or many later keys.
 fn lookup_by_time(key: &pb::AccessKey, name: &str) -> LookupEventsRequest {
     let created = key.create_date.map_or(0, |time| time.seconds);
     let timestamp = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
     LookupEventsRequest {
         start_time: timestamp(created - 60),
         end_time: timestamp(created + 2),
-        ..audit_log::lookup_request(&[("EventName", name)], 50)
+        ..audit_log::lookup_request(&[("EventName", name), ("Failed", "false")], 50)
     }
 }
 

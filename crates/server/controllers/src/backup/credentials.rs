@@ -14,7 +14,6 @@ use tidegate_audit::{
     alarms::{self, Rule},
 };
 use tidegate_authn::{ClusterKey, Secret};
-use tidegate_base::AccountId;
 use tidegate_cluster::{audit_outbox, config::NodeConfig, state_machine::read_chunks};
 use tidegate_model::{
     AccountState, GroupState, Key, ResourceKind, ids,
@@ -108,14 +107,14 @@ impl Backup {
 
     /// Returns an account's state, or `None` if the backup has no such account.
     pub fn account(&self, id: u64) -> Result<Option<Arc<AccountState>>, BackupError> {
-        let Ok(id) = AccountId::from_u64(id) else { return Ok(None) };
-        let directory = self.directory()?;
-        let Some(placement) = directory.account(id) else { return Ok(None) };
-        Ok(self.group_state(complete_group(placement))?.account(id).cloned())
+        Ok(self.accounts()?.get(&id).cloned())
     }
 
     /// Returns the state of every account, by ID.
-    pub fn accounts(&self) -> Result<BTreeMap<u64, Arc<AccountState>>, BackupError> {
+    pub fn accounts(&self) -> Result<&BTreeMap<u64, Arc<AccountState>>, BackupError> {
+        if let Some(accounts) = self.accounts.get() {
+            return Ok(accounts);
+        }
         let directory = self.directory()?;
         let mut accounts = BTreeMap::new();
         for group in self.images.keys().filter(|group| **group != GroupId::DIRECTORY.0) {
@@ -125,19 +124,17 @@ impl Backup {
                 }
             }
         }
-        Ok(accounts)
+        Ok(self.accounts.get_or_init(|| accounts))
     }
 
     /// Returns the host names of the consoles for which users have passkeys.
     pub fn passkey_hosts(&self) -> Result<BTreeSet<String>, BackupError> {
         let mut hosts = BTreeSet::new();
-        for group in self.images.keys().filter(|group| **group != GroupId::DIRECTORY.0) {
-            for account in self.group_state(*group)?.accounts() {
-                let states = account.resources(ResourceKind::SignInState);
-                let users = states.filter_map(|state| account.user_name(&state.value.name));
-                let passkeys = users.flat_map(|user| account.passkeys(user));
-                hosts.extend(passkeys.map(|passkey| passkey.console.clone()));
-            }
+        for account in self.accounts()?.values() {
+            let states = account.resources(ResourceKind::SignInState);
+            let users = states.filter_map(|state| account.user_name(&state.value.name));
+            let passkeys = users.flat_map(|user| account.passkeys(user));
+            hosts.extend(passkeys.map(|passkey| passkey.console.clone()));
         }
         Ok(hosts)
     }

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, Read},
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, DecodedBlock};
 use tidegate_authn::{ClusterKey, SealError};
 use tidegate_cluster::state_machine::{AnyGroupState, read_chunks};
-use tidegate_model::{DirectoryState, Key, version::APPLY_VERSION};
+use tidegate_model::{AccountState, DirectoryState, Key, version::APPLY_VERSION};
 use tidegate_replica::GroupId;
 
 use super::{
@@ -69,6 +70,8 @@ pub(super) struct GroupImage {
 pub struct Backup {
     header: BackupHeader,
     pub(super) images: BTreeMap<u32, GroupImage>,
+    /// The accounts in `images` by ID, which are decoded on first use.
+    pub(super) accounts: OnceLock<BTreeMap<u64, Arc<AccountState>>>,
     audit_coverage: Option<AuditCoverage>,
     audit_events: usize,
     /// When a node last announced a public key for audit digests, by node and key.

@@ -330,6 +330,8 @@ pub async fn restore(
     options: &RestoreOptions,
 ) -> Result<(), RestoreError> {
     let platform = TokioPlatform::new();
+    // Free the decoded accounts, because only their records are written.
+    backup.accounts.take();
     let key = read_keys(config)?;
     if config.audit.keep == Keep::Window {
         return Err(RestoreError::AuditWindow);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_audit::{LoggedEvent, Outcome, SinkStatus, alarms, uuid};
+use tidegate_audit::{LoggedEvent, SinkStatus, alarms, uuid};
 use tidegate_audit_log::{
     AuditLog, DAY_MILLIS,
     coverage::Caveat,
@@ -74,7 +74,7 @@ pub(super) async fn search(
         let view = log.cluster().views.load();
         let is_evidence = |logged: &&LoggedEvent| {
             let LoggedEvent { event, node, .. } = logged;
-            let has_failed = Outcome::of(&logged.record()).failure().is_some();
+            let has_failed = event.failure().is_some();
             (!has_failed || event.is_report || evidence == Evidence::Denied)
                 && !view.directory.is_signer_revoked(*node, event.time)
         };
@@ -131,7 +131,7 @@ fn to_record(logged: &LoggedEvent) -> FindingRecord {
         event_time: Some(wire::timestamp(UnixMillis(event.time))),
         event_name: rule.unwrap_or(&event.name).clone(),
         principal: principal.map_or("unknown", String::as_str).to_owned(),
-        error_code: Outcome::of(&logged.record()).failure().unwrap_or_default().to_owned(),
+        error_code: logged.event.failure().unwrap_or_default().to_owned(),
     }
 }
 
