@@ -52,6 +52,10 @@ pub enum InjectedBug {
     ReuseRaftId,
     /// A leader promotes learners without waiting for them.
     PromoteEarly,
+    /// A node that merges a change set publishes a part of it first.
+    SplitChangeSets,
+    /// A watch omits changes that its checkpoints cover.
+    WatchSkipsChanges,
 }
 
 /// Sockets, clocks and randomness. Nothing else in this crate touches the network, the clock or the

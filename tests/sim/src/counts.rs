@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt, ops::AddAssign};
 
-use tidegate_history::{quarantines, registers};
+use tidegate_history::{guarantee::Guarantee, quarantines, registers};
 
 use crate::plan::standard_kinds;
 
@@ -16,10 +16,12 @@ const LINE_PREFIX: &str = "counted";
 pub struct Counts(BTreeMap<String, u64>);
 
 /// Names of the counters other than faults and rules.
-pub const EVENT_NAMES: [&str; 20] = [
+pub const EVENT_NAMES: [&str; 22] = [
     "simulated seconds",
     "writes acknowledged",
     "large writes acknowledged",
+    "change sets acknowledged",
+    "large change sets acknowledged",
     "reads served",
     "users created",
     "writes fully propagated",
@@ -55,8 +57,11 @@ pub fn follower_rule(name: &str) -> String {
 }
 
 fn rules() -> impl Iterator<Item = String> {
+    let atomic = Guarantee::ChangeSetsAreAtomic.name();
     let all = registers::rule::ALL.into_iter().chain(quarantines::rule::ALL);
-    all.map(rule).chain(registers::rule::FOLLOWERS.map(follower_rule))
+    let all = all.chain([atomic, Guarantee::WatchMissesNothing.name()]);
+    let on_followers = registers::rule::FOLLOWERS.into_iter().chain([atomic]);
+    all.map(rule).chain(on_followers.map(follower_rule))
 }
 
 impl Default for Counts {

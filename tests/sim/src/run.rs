@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_history::quarantines;
+use tidegate_history::{checker, quarantines};
 use tokio::task::JoinSet;
 use turmoil::Sim;
 
@@ -136,12 +136,16 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         (workload::prepare(context(0)), operator::run_operator(seed, Arc::clone(&roster)));
     let followers_converged = workload::followers::converge(context(clients + 1));
     let large_writes = workload::bulk::run(context(clients + 2));
+    let change_sets = workload::changes::run_sets(context(clients + 3));
+    let watch = workload::changes::run_watch(context(clients + 4));
     // All clients and followers share one host because every host adds to the cost of each step.
     sim.client(CLIENTS_HOST, async move {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(prepared);
         tasks.spawn_local(operator);
         tasks.spawn_local(large_writes);
+        tasks.spawn_local(change_sets);
+        tasks.spawn_local(watch);
         for session in sessions {
             tasks.spawn_local(session);
         }
@@ -165,6 +169,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     let mut observations = shared.lock().clone();
     exempt_lost_quarantines(&mut observations.quarantines, &cluster.events.stores_lost);
     let mut violations = check_history(&observations, &mut counts);
+    violations.extend(check_changes(&observations, &mut counts));
     violations.extend(diagnosis.err().map(|error| error.to_string()));
     let bad_starts = cluster.events.bad_starts.iter();
     violations
@@ -273,6 +278,21 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
     let registers = registers.violations.iter().map(ToString::to_string);
     let quarantines = quarantines.violations.iter().map(ToString::to_string);
     registers.chain(quarantines).chain(migrating).collect()
+}
+
+/// Like [`check_history`], for change sets and the watch.
+fn check_changes(observations: &Observations, counts: &mut Counts) -> Vec<String> {
+    let verdict = checker::check(&observations.changes);
+    for (guarantee, times) in &verdict.exercised {
+        counts.add(counts::rule(guarantee.name()), *times);
+    }
+    for (guarantee, times) in &verdict.exercised_on_followers {
+        counts.add(counts::follower_rule(guarantee.name()), *times);
+    }
+    counts.add("change sets acknowledged", observations.change_sets);
+    counts.add("large change sets acknowledged", observations.large_change_sets);
+    let findings = verdict.findings.iter();
+    findings.map(|finding| format!("{}: {}", finding.guarantee.name(), finding.message)).collect()
 }
 
 fn count_events(cluster: &SimCluster, roster: &SharedRoster, counts: &mut Counts) {

@@ -2,6 +2,7 @@
 //! Every operation is recorded in the history.
 
 pub mod bulk;
+pub mod changes;
 pub mod followers;
 mod quarantine;
 
@@ -12,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{CallError, Client, ClientError};
 use tidegate_follower::Follower;
-use tidegate_history::quarantines;
+use tidegate_history::{log::Log, quarantines};
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse},
@@ -40,10 +41,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub struct Observations {
     pub registers: History,
     pub quarantines: quarantines::History,
+    /// Change sets, decisions on them, and the checkpoints of a watch.
+    pub changes: Log,
     /// Acknowledged writes.
     pub written: u64,
     /// Acknowledged writes of large policies, which are not registers.
     pub large_writes: u64,
+    /// Acknowledged change sets.
+    pub change_sets: u64,
+    /// Those of them that take several rows of the Raft log.
+    pub large_change_sets: u64,
     /// Quarantines accepted.
     pub quarantined: u64,
     /// Quarantines accepted by a partitioned node.

@@ -73,6 +73,10 @@ pub enum NodeBug {
     ReuseRaftId,
     /// A leader promotes learners that have not caught up.
     PromoteEarly,
+    /// A read replica publishes a part of a change set first.
+    SplitChangeSets,
+    /// A watch omits changes that its checkpoints cover.
+    WatchSkipsChanges,
 }
 
 /// The key and secret files that nodes read at startup.

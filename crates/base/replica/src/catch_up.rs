@@ -10,7 +10,7 @@
 //! their arrival counts as progress too. The progress that is reported has limits, because a node
 //! keeps serving a group for as long as its pull advances.
 
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -26,6 +26,10 @@ pub(crate) const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The same for a node-local log, whose pages do not wait behind those of groups.
 const LOCAL_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A message that takes this long to arrive may be a page with a large write, which cannot shrink.
+const LONG_TRANSFER: Duration = Duration::from_secs(15);
+/// The longest wait for such a page: the largest write at 0.1 Mbit/s.
+const LONG_TRANSFER_WAIT_MAX: Duration = Duration::from_mins(20);
 /// Retries per source before the pull restarts with another.
 pub(crate) const RETRIES: u32 = 2;
 /// The retry count doubles with each restart up to this limit, so that a slow link eventually
@@ -353,6 +357,22 @@ impl Pulls {
             let at = transferred_at(pull.from).filter(|at| *at > pull.last_activity);
             pull.advanced_at = pull.advanced_at.max(at);
         }
+    }
+
+    /// Keeps the pull of `origin` from timing out during a long transfer from its source.
+    /// `transfer` has the arrival times of the message's first part and its latest one.
+    pub(crate) fn record_bulk_transfer(&mut self, origin: Origin, transfer: &Range<Duration>) {
+        if let Some(pull) = self.active.get_mut(&origin)
+            && transfer.end >= transfer.start + LONG_TRANSFER
+            && transfer.end <= pull.staged_at + LONG_TRANSFER_WAIT_MAX
+        {
+            pull.last_activity = pull.last_activity.max(transfer.end);
+        }
+    }
+
+    /// Returns the origin and the source of each pull.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = (Origin, NodeId)> {
+        self.active.iter().map(|(origin, pull)| (*origin, pull.from))
     }
 
     /// Returns the origin and the source of each pull that has advanced, and when it last did.

@@ -130,7 +130,7 @@ pub use members::{Member, Members};
 pub use message::{Continuation, DecodeError, Message};
 pub use period::until_next_period;
 pub use propagation::PropagationEvent;
-pub use record::{Frame, Header, Proof, RangePage, Record, Records, Stamp};
+pub use record::{Frame, Header, Proof, RangePage, Record, Records, Stamp, WRITE_BYTES_MAX};
 pub use scheduler::{BatchScheduler, SchedulerStep, Weight};
 pub use set_hash::SetHash;
 pub use sha256::sha256;

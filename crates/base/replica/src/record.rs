@@ -10,6 +10,10 @@ pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 /// well below it, and receivers reject a whole message that exceeds it.
 pub(crate) const VALUE_BYTES_MAX: usize = 56 << 10;
 
+/// Maximum total [size](Record::size) of the records of one dot. They are never split across
+/// messages, so a writer must reject a change that exceeds it.
+pub const WRITE_BYTES_MAX: usize = 12 << 20;
+
 /// Maximum size of a frame's proof: a signature, a few hashes and a Merkle path over all frames of
 /// one step.
 pub(crate) const PROOF_BYTES_MAX: usize = 2 << 10;

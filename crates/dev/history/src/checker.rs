@@ -1,6 +1,7 @@
 //! Determines which guarantees a log exercises or violates, with a minimal set of conflicting
 //! events for each violation.
 
+mod changes;
 mod evidence;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,7 +162,9 @@ fn translate(log: &Log) -> Translated {
                 }
                 continue;
             }
-            EventKind::TokenRejected { .. } | EventKind::Status { .. } => continue,
+            EventKind::TokenRejected { .. } | EventKind::Status { .. } | EventKind::Change(_) => {
+                continue;
+            }
         };
         translated.history.ops.push(Op { start: event.start, end: event.end, kind });
         translated.event_indexes.push(index);
@@ -332,6 +335,8 @@ pub fn check(log: &Log) -> Verdict {
     }
     check_nodes(log, &mut verdict);
     count_exercised(log, &index, &report, &mut verdict);
+    changes::check_sets(log, &mut verdict);
+    changes::check_watches(log, &mut verdict);
     verdict
 }
 

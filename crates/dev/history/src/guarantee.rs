@@ -27,11 +27,15 @@ pub enum Guarantee {
     NoPhantomValues,
     /// Equal positions imply equal states, and all nodes converge once faults stop.
     Convergence,
+    /// No node or follower shows a part of a change set, or anything of a rejected one.
+    ChangeSetsAreAtomic,
+    /// A watch has reported every change that a checkpoint covers.
+    WatchMissesNothing,
 }
 
 impl Guarantee {
     /// All guarantees.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::AcknowledgedWritesSurvive,
         Self::AccountOrder,
         Self::StrongReads,
@@ -44,6 +48,8 @@ impl Guarantee {
         Self::PropagatedIsVisible,
         Self::NoPhantomValues,
         Self::Convergence,
+        Self::ChangeSetsAreAtomic,
+        Self::WatchMissesNothing,
     ];
 
     /// Returns the name used in reports and documentation.
@@ -61,6 +67,8 @@ impl Guarantee {
             Self::PropagatedIsVisible => "propagated-is-visible",
             Self::NoPhantomValues => "no-phantom-values",
             Self::Convergence => "convergence",
+            Self::ChangeSetsAreAtomic => "change-sets-are-atomic",
+            Self::WatchMissesNothing => "watch-misses-nothing",
         }
     }
 
@@ -98,6 +106,13 @@ impl Guarantee {
             Self::NoPhantomValues => "Reads return only values that were written.",
             Self::Convergence => {
                 "Equal positions have equal digests, and all nodes converge once faults stop."
+            }
+            Self::ChangeSetsAreAtomic => {
+                "No node or follower shows a part of a change set, or anything of a rejected one."
+            }
+            Self::WatchMissesNothing => {
+                "A watch reports every change before the checkpoint that covers it, even if it \
+                 resumes at another node."
             }
         }
     }

@@ -6,6 +6,7 @@
 //!
 //! - [`registers`]: rules for reads and writes, as recorded by the simulator.
 //! - [`quarantines`]: rules for issuing, enforcing and lifting quarantines.
+//! - [`changes`]: what clients observe of change sets and watches.
 //! - [`servers`]: the numbers of nodes and followers.
 //! - [`log`]: the events that `tidegate check` records from a live cluster.
 //! - [`catch_up`]: decides which nodes have caught up after a run.
@@ -14,6 +15,7 @@
 //!   counterexamples.
 
 pub mod catch_up;
+pub mod changes;
 pub mod checker;
 pub mod guarantee;
 pub mod log;

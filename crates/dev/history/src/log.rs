@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub use crate::registers::WriteId;
-use crate::{catch_up::Lag, servers};
+use crate::{catch_up::Lag, changes::ChangeEvent, servers};
 
 /// The value of a register.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,6 +96,8 @@ pub enum EventKind {
         /// The value read.
         state: State,
     },
+    /// An operation of the workload for change sets and watches.
+    Change(ChangeEvent),
 }
 
 /// An operation with its session, node and timing.
@@ -183,6 +185,7 @@ impl Log {
             EventKind::FinalRead { register, state } => {
                 format!("final value of {} was {state}", name(register))
             }
+            EventKind::Change(change) => change.to_string(),
         };
         let node = if event.node == 0 { "any node".to_owned() } else { servers::name(event.node) };
         format!(

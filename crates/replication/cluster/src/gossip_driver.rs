@@ -97,6 +97,8 @@ pub(crate) struct PendingMerges {
     replaced_groups: BTreeSet<GroupId>,
     /// Callers waiting until no merge is pending for the groups in which this node votes.
     ownership_waiters: Vec<oneshot::Sender<()>>,
+    /// Records that an injected bug keeps for the next publication. Empty outside the simulator.
+    withheld: Vec<tidegate_replica::Record>,
 }
 
 impl PendingMerges {
@@ -186,6 +188,7 @@ impl GossipDriver {
                 self.recover_dropped_commits();
                 let now = self.platform.monotonic();
                 self.replica.transferred(|node| self.peers.transferred_at(node));
+                self.replica.transferred_bulk(|node| self.peers.bulk_transfer(node));
                 self.replica.tick(now);
                 self.publish_due(now);
                 if let Err(error) = self.collect_tombstones(now) {

@@ -234,6 +234,11 @@ impl Peers {
         self.table.lock().rows.get(&from)?.transferred_at
     }
 
+    /// Returns when the first and the latest part of the last large bulk message arrived.
+    pub(crate) fn bulk_transfer(&self, from: NodeId) -> Option<core::ops::Range<Duration>> {
+        self.table.lock().rows.get(&from)?.bulk_transfer.clone()
+    }
+
     /// Subscribes to changes of the known peers and their links, of whether they answer, and of
     /// their announcements. A peer's change from unknown to silent is only the passing of time.
     pub fn changes(&self) -> watch::Receiver<()> {

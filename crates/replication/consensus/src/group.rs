@@ -28,7 +28,7 @@ use crate::{
     network::{Network, SharedProgress, Transport},
     serve::Server,
     ticks::{self, Ticks},
-    types::{ENTRY_MAX, LogId, Payload, Proposed, Runtime, Types},
+    types::{COMMAND_BYTES_MAX, LogId, Payload, Proposed, Runtime, Types},
     wire::RaftMessage,
 };
 
@@ -371,7 +371,7 @@ impl Group {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         Box::pin(async move {
-            if payload.len() > ENTRY_MAX {
+            if payload.len() > COMMAND_BYTES_MAX {
                 return Err(ProposeError::TooLarge(payload.len()));
             }
             if self.0.store.engine().is_nearly_full() {

@@ -22,6 +22,7 @@
 
 mod compaction;
 mod durability;
+mod entry_rows;
 #[cfg(test)]
 mod golden;
 mod group;
@@ -52,5 +53,5 @@ pub use machine::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, State
 pub use network::{Transport, TransportError};
 pub use recovery::{commit_tail, unapplied_entries};
 pub use stored::{LogEnd, applied_index, applied_time, log_end};
-pub use types::{ENTRY_MAX, Proposed};
+pub use types::{COMMAND_BYTES_MAX, ENTRY_MAX, Proposed};
 pub use wire::RaftMessage;

@@ -17,10 +17,11 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
     durability::Durability,
+    entry_rows,
     history::SharedHistory,
     row,
-    stored::{last_log_id, read_entry},
-    tail::{self, TailCache},
+    stored::last_log_id,
+    tail::TailCache,
     types::{Entry, LogId, Types, Vote, position_count},
     wire::{self, LogIdProto, VoteProto},
 };
@@ -64,38 +65,11 @@ impl GroupLog {
         NodeStore::group_key(self.group, name.as_bytes())
     }
 
-    fn log_key(&self, index: u64) -> Bytes {
-        NodeStore::group_key(self.group, &index.to_be_bytes())
-    }
-
     fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.tail.lock().range(from, to, bytes) {
             return Ok(entries);
         }
-        let limit = usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX);
-        let (from, to) = (self.log_key(from), self.log_key(to));
-        let rows = self.store.engine().scan(
-            Tree::Log,
-            Bound::Included(&from),
-            Bound::Excluded(&to),
-            limit,
-        );
-        let entries = rows.map_err(io::Error::other)?.into_iter().map(|(_, row)| read_entry(&row));
-        Ok(tail::take_within_bytes(entries.collect::<io::Result<Vec<_>>>()?.into_iter(), bytes))
-    }
-
-    fn remove(&self, from: u64, to: u64, batch: &mut Batch) -> io::Result<()> {
-        let (from, to) = (self.log_key(from), self.log_key(to));
-        let rows = self.store.engine().scan(
-            Tree::Log,
-            Bound::Included(&from),
-            Bound::Included(&to),
-            usize::MAX,
-        );
-        for (key, _) in rows.map_err(io::Error::other)? {
-            batch.delete(Tree::Log, key);
-        }
-        Ok(())
+        entry_rows::read(self.group, &self.store, from..to, bytes)
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<()> {
@@ -188,11 +162,7 @@ impl RaftLogStorage<Types> for GroupLog {
         let range = range.map(|(first, last)| (first.log_id.index, last.log_id.index));
         let mut batch = Batch::default();
         for entry in &entries {
-            batch.put(
-                Tree::Log,
-                self.log_key(entry.log_id.index),
-                row::encode(&wire::entry(entry)),
-            );
+            entry_rows::write(self.group, entry, &mut batch);
         }
         self.apply(&batch)?;
         {
@@ -218,7 +188,7 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
         let mut batch = Batch::default();
-        self.remove(from, u64::MAX, &mut batch)?;
+        entry_rows::delete(self.group, &self.store, from..u64::MAX, &mut batch)?;
         self.tail.lock().truncate(from);
         self.store.committer().commit(&batch).await.map_err(io::Error::other)
     }
@@ -226,21 +196,7 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("purged"), row::encode(&wire::log_id(&log_id)));
-        // The log has no gaps, so its first key determines all the others and no entry is loaded.
-        let (start, end) = (self.log_key(0), self.log_key(log_id.index));
-        let engine = self.store.engine();
-        let first = engine.scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
-        let first =
-            first.map_err(io::Error::other)?.pop().and_then(|(key, _)| key.last_chunk().copied());
-        match (first, engine.get(Tree::Log, &end).map_err(io::Error::other)?) {
-            (Some(first), Some(_)) => {
-                for index in u64::from_be_bytes(first)..=log_id.index {
-                    batch.delete(Tree::Log, self.log_key(index));
-                }
-            }
-            // An installed snapshot can be arbitrarily far beyond the end of the log.
-            _ => self.remove(0, log_id.index, &mut batch)?,
-        }
+        entry_rows::delete(self.group, &self.store, 0..log_id.index.saturating_add(1), &mut batch)?;
         self.tail.lock().purge(log_id.index);
         self.apply(&batch)
     }
@@ -275,7 +231,7 @@ mod tests {
             log.blocking_append((1..10).map(entry)).await.unwrap();
             let mut batch = Batch::default();
             for index in [1, 7] {
-                batch.put(Tree::Log, log.log_key(index), "corrupt");
+                batch.put(Tree::Log, entry_rows::key(GroupId(1), index), "corrupt");
             }
             engine.apply(&batch).unwrap();
 

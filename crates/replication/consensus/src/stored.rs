@@ -3,11 +3,11 @@
 use core::ops::Bound;
 use std::{collections::BTreeSet, io};
 
-use bytes::Bytes;
 use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
+    entry_rows,
     history::History,
     row,
     types::{Entry, LogId, position_count},
@@ -51,14 +51,12 @@ impl History {
     }
 }
 
-pub(crate) fn read_entry(row: &Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io::Error::other)
-}
-
 /// Returns the ID of the last entry in the log.
 pub(crate) fn last_log_id(group: GroupId, store: &NodeStore) -> io::Result<Option<LogId>> {
     let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
-    last.map_err(io::Error::other)?.map(|(_, row)| Ok(read_entry(&row)?.log_id)).transpose()
+    let Some((_, last)) = last.map_err(io::Error::other)? else { return Ok(None) };
+    let entry = wire::read_entry(row::decode::<EntryProto>(&last)?).map_err(io::Error::other)?;
+    Ok(Some(entry.log_id))
 }
 
 /// Returns the log entries after log index `after`, in order.
@@ -67,11 +65,7 @@ pub(crate) fn entries_after(
     store: &NodeStore,
     after: u64,
 ) -> io::Result<Vec<Entry>> {
-    let key = |index: u64| NodeStore::group_key(group, &index.to_be_bytes());
-    let (from, to) = (key(after), key(u64::MAX));
-    let rows =
-        store.engine().scan(Tree::Log, Bound::Excluded(&from), Bound::Included(&to), usize::MAX);
-    rows.map_err(io::Error::other)?.iter().map(|(_, row)| read_entry(row)).collect()
+    entry_rows::read(group, store, after.saturating_add(1)..u64::MAX, usize::MAX)
 }
 
 /// The end of a Raft group's log on this node.

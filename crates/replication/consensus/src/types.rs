@@ -9,9 +9,11 @@ use openraft_rt_tokio::TokioRuntime;
 
 use crate::machine::SnapshotData;
 
-/// Maximum size of a command in bytes, and of all commands in one entry. An entry must fit in one
-/// row of the store.
+/// Maximum size in bytes of the commands that share an entry, and that fit in one row of the store.
 pub const ENTRY_MAX: usize = 56 << 10;
+/// Maximum size of a command in bytes. One that exceeds [`ENTRY_MAX`] has an entry of its own,
+/// which takes several rows.
+pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of commands in one entry.
 pub(crate) const ENTRY_COMMANDS_MAX: usize = 64;
 

@@ -93,6 +93,9 @@ pub(crate) struct EntryProto {
     pub(crate) membership: Option<MembershipProto>,
     #[prost(bool, tag = "5")]
     pub(crate) resets_time: bool,
+    /// In the store only: the number of further rows, which have the rest of the command.
+    #[prost(uint64, tag = "6")]
+    pub(crate) rows_after: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

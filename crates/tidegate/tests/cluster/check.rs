@@ -62,14 +62,16 @@ async fn detects_injected_bugs_and_cleans_up() {
         assert!(page.contains("deny-persists"));
         let guarantees = report["guarantees"].as_array().unwrap().iter();
         let on_followers = guarantees.filter(|g| g["exercised_on_followers"] != 0).count();
-        // Both token guarantees, monotonic reads, the staleness bound and waits.
-        code == Some(0) && on_followers == 5
+        // Both token guarantees, monotonic reads, the staleness bound, waits and change sets.
+        code == Some(0) && on_followers == 6
     });
     assert!(covered, "some guarantee was never exercised");
     for (bug, found) in [
         ("stale-read", &["token-floor", "read-your-writes"][..]),
         ("lost-write", &["acknowledged-writes-survive"]),
         ("vanishing-deny", &["deny-persists"]),
+        ("split-change-set", &["change-sets-are-atomic"]),
+        ("skipped-change", &["watch-misses-nothing"]),
     ] {
         let mut runs = DURATIONS.iter().map(|duration| run(bug, duration));
         let (code, report, page) = runs

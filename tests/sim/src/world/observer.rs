@@ -184,7 +184,10 @@ impl Observer {
             let Some((group, key)) = key.split_first_chunk() else { continue };
             let rows = GroupRows { disk, node, group: u32::from_be_bytes(*group) };
             match (tree, key) {
-                (Tree::Log, _) => self.check(rows, |log, _| log.append(rows, value)),
+                // A longer key is that of a further row of the same entry.
+                (Tree::Log, _) if key.len() == size_of::<u64>() => {
+                    self.check(rows, |log, _| log.append(rows, value));
+                }
                 (Tree::Meta, b"committed") => {
                     self.check(rows, |log, _| log.commit(rows, decode_row(value)?));
                 }

@@ -153,6 +153,8 @@ impl Platform for SimPlatform {
         match bug {
             InjectedBug::ReuseRaftId => self.disk.bug == NodeBug::ReuseRaftId,
             InjectedBug::PromoteEarly => self.disk.bug == NodeBug::PromoteEarly,
+            InjectedBug::SplitChangeSets => self.disk.bug == NodeBug::SplitChangeSets,
+            InjectedBug::WatchSkipsChanges => self.disk.bug == NodeBug::WatchSkipsChanges,
         }
     }
 

@@ -262,3 +262,18 @@ fn pulls_from_a_silent_source_use_up_no_attempts() {
     pulls.record_transfers(|_| Some(START + PULL_TIMEOUT));
     assert_eq!(pulls.advancing().count(), 1);
 }
+
+#[test]
+fn only_a_long_transfer_extends_the_wait_for_a_page() {
+    for (case, waited, length, is_timed_out) in [
+        ("short messages", 2 * GROUP_WAIT_MAX, LONG_TRANSFER / 2, true),
+        ("a large page", 2 * GROUP_WAIT_MAX, 2 * GROUP_WAIT_MAX, false),
+        ("an endless message", 2 * LONG_TRANSFER_WAIT_MAX, 2 * LONG_TRANSFER_WAIT_MAX, true),
+    ] {
+        let mut pulls = started(0);
+        let now = START + waited;
+        pulls.record_transfers(|_| Some(now));
+        pulls.record_bulk_transfer(ORIGIN, &(now.saturating_sub(length)..now));
+        assert_eq!(pulls.timed_out(now).len(), usize::from(is_timed_out), "{case}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Both sides of a pull: requesting missing records, and serving them to peers.
 
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use rand::RngExt;
 
@@ -21,6 +21,21 @@ impl Replica {
     /// time out while its source is sending. Call it before each [`tick`](Self::tick).
     pub fn transferred(&mut self, transferred_at: impl Fn(NodeId) -> Option<Duration>) {
         self.pulls.record_transfers(transferred_at);
+    }
+
+    /// Reports when the first and the latest part of each peer's last large message on the bulk
+    /// channel arrived. A page has all records of a write, so it can take minutes on a slow link.
+    /// Only an authoritative source gets that much time. Call it after [`Self::transferred`].
+    pub fn transferred_bulk(&mut self, transfer: impl Fn(NodeId) -> Option<Range<Duration>>) {
+        let sources: Vec<(Origin, NodeId)> = self.pulls.sources().collect();
+        for (origin, source) in sources {
+            if origin.group().is_some()
+                && self.is_authoritative(source, origin)
+                && let Some(transfer) = transfer(source)
+            {
+                self.pulls.record_bulk_transfer(origin, &transfer);
+            }
+        }
     }
 
     /// Returns the groups that are being pulled from an authoritative source, each with the time at

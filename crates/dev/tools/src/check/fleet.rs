@@ -41,6 +41,10 @@ pub(crate) enum InjectedViolation {
     LostWrite,
     /// Return the previous state after a node has shown a deny
     VanishingDeny,
+    /// Apply each change set as two
+    SplitChangeSet,
+    /// Drop the changes that a watch reports for one user
+    SkippedChange,
 }
 
 /// Earlier read results to replay, by register and, where needed, by node.

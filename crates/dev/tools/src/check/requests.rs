@@ -30,7 +30,11 @@ pub(super) fn reason(error: &CallError) -> String {
 impl Outcome {
     /// Classifies the result of a request to a node.
     pub(super) fn of<T>(result: &Result<T, CallError>) -> Self {
-        let Err(error) = result else { return Self::Succeeded };
+        result.as_ref().err().map_or(Self::Succeeded, Self::of_error)
+    }
+
+    /// Classifies an error from a node.
+    pub(super) fn of_error(error: &CallError) -> Self {
         match error.kind() {
             ErrorReason::NoSuchEntity | ErrorReason::NotYetPropagated | ErrorReason::TooStale => {
                 Self::Refused(reason(error))

@@ -1,6 +1,7 @@
 //! The checker's workload. Each session writes registers, reads them on random nodes in random
 //! consistency modes, passes tokens between nodes and waits for propagation.
 
+mod changes;
 mod followers;
 mod prepare;
 
@@ -71,6 +72,8 @@ pub(crate) struct WorkloadState {
     pub(super) last_write: watch::Sender<AcknowledgedWrite>,
     /// Registers that all sessions write.
     shared_registers: Mutex<Vec<Register>>,
+    /// The users that every change set writes.
+    set_users: Mutex<Vec<changes::SetUser>>,
     /// Short-lived users, oldest first.
     users: Mutex<Vec<Register>>,
     /// The last token that each node returned, with the log index of that read.
@@ -90,6 +93,7 @@ impl WorkloadState {
             stopped: AtomicBool::new(false),
             last_write: watch::Sender::new(AcknowledgedWrite::default()),
             shared_registers: Mutex::default(),
+            set_users: Mutex::default(),
             users: Mutex::default(),
             last_tokens: Mutex::default(),
             token_pool: Mutex::default(),

@@ -138,6 +138,10 @@ async fn run_workload(
         let session = Session::new(number, seed, Arc::clone(shared));
         sessions.spawn_local(session.run(*args.pause));
     }
+    let writer = Session::new(args.clients.saturating_add(1), seed, Arc::clone(shared));
+    sessions.spawn_local(writer.run_change_sets(*args.pause));
+    let watcher = Session::new(args.clients.saturating_add(2), seed, Arc::clone(shared));
+    sessions.spawn_local(watcher.run_watch());
     let must_settle = nemesis.kinds.iter().any(|kind| kind.changes_membership());
     let nemesis = tokio::spawn(nemesis.run());
     tokio::select! {

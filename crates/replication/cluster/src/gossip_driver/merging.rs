@@ -2,7 +2,7 @@
 
 use tidegate_model::node_local::check_writer;
 use tidegate_replica::{Clock, GroupId, MergeBatch};
-use tidegate_store::StoreError;
+use tidegate_store::{RecordChange, StoreError};
 
 use super::GossipDriver;
 use crate::{
@@ -108,16 +108,36 @@ impl GossipDriver {
         self.store.apply_buffered(&batch)?;
         self.digests.apply_changes(&changes);
         self.metrics.merged_records.inc_by(changes.len() as u64);
-        let pending = &mut self.pending;
-        pending.merges.extend(ids);
+        self.pending.merges.extend(ids);
         if !publish {
-            pending.spilled.extend(writes.iter().map(|r| r.dot.origin));
+            self.pending.spilled.extend(writes.iter().map(|r| r.dot.origin));
             return Ok(());
         }
-        for group in &filled {
+        self.add_to_publication(clock, changes, &filled)
+    }
+
+    /// Adds stored changes to the next publication. `filled` has the groups whose resync they end.
+    fn add_to_publication(
+        &mut self,
+        mut clock: Clock,
+        mut changes: Vec<RecordChange>,
+        filled: &[GroupId],
+    ) -> Result<(), StoreError> {
+        let pending = &mut self.pending;
+        // An abandoned catch-up can have spilled records beyond the position of the one that has
+        // ended. They lack the keys that were overwritten later, so a write may be incomplete. The
+        // origin is published once its position has passed them.
+        for origin in pending.spilled.iter().filter(|origin| origin.group().is_some()) {
+            let upto = clock.get(*origin);
+            if upto > 0 && !self.store.page(*origin, upto, 1)?.records.is_empty() {
+                clock = clock.iter().filter(|(other, _)| other != origin).collect();
+                changes.retain(|change| change.new.dot.origin != *origin);
+            }
+        }
+        for group in filled {
             clock.join(&self.store.group_clock(*group)?);
         }
-        pending.replaced_groups.extend(&filled);
+        pending.replaced_groups.extend(filled);
         for (origin, _) in clock.iter() {
             let is_filled = origin.group().is_some_and(|group| filled.contains(&group));
             if pending.spilled.remove(&origin) || is_filled {

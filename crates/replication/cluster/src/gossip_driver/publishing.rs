@@ -2,12 +2,28 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tidegate_replica::Origin;
+use tidegate_model::Key;
+use tidegate_replica::{Origin, Record};
 use tidegate_store::StoreError;
 
 use super::{FULL_DISK_RETRY_INTERVAL, GossipDriver, local_records};
 use crate::{propagation_delay::ViewUpdate, resync};
-use tidegate_net::telemetry::metrics::GroupLabel;
+use tidegate_net::{platform::InjectedBug, telemetry::metrics::GroupLabel};
+
+/// Implements [`InjectedBug::SplitChangeSets`]: if one write has several inline policies, they are
+/// published one update after its other records.
+fn split_change_sets(records: &mut Vec<Record>, withheld: &mut Vec<Record>) {
+    let is_inline =
+        |record: &Record| matches!(Key::decode_at(&record.key), Some((_, Key::Inline(..))));
+    let dots: Vec<_> = records.iter().filter(|r| is_inline(r)).map(|r| r.dot).collect();
+    let is_late = |record: &mut Record| {
+        is_inline(record) && dots.iter().filter(|dot| **dot == record.dot).count() > 1
+    };
+    let late: Vec<Record> = records.extract_if(.., is_late).collect();
+    let mut due = core::mem::replace(withheld, late);
+    due.append(records);
+    *records = due;
+}
 
 impl GossipDriver {
     /// Syncs the pending merges, publishes them atomically, and then releases the acknowledgments.
@@ -60,7 +76,10 @@ impl GossipDriver {
 
     /// Publishes durable changes whose propagation delay has elapsed.
     pub(super) fn publish_due(&mut self, now: Duration) {
-        for update in self.propagation_delay.take_due(now) {
+        for mut update in self.propagation_delay.take_due(now) {
+            if self.platform.has_bug(InjectedBug::SplitChangeSets) {
+                split_change_sets(&mut update.records, &mut self.pending.withheld);
+            }
             self.publish(&update);
             self.digests.publish(&update.positions, &update.digests);
             self.replica.published(&update.positions, &update.digests);

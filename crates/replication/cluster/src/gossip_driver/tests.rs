@@ -1,5 +1,6 @@
 //! Tests that node-local records wait for at most one step of group traffic.
 
+mod change_sets;
 mod forgeries;
 mod resync;
 

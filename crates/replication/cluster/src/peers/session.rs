@@ -222,9 +222,7 @@ impl Session {
                 LinkChannel::Urgent | LinkChannel::Bulk
                     if fragment.is_partial && !fragment.data.is_empty() =>
                 {
-                    let now = self.peers.now();
-                    self.peers.table.lock().row(self.node, now).transferred_at =
-                        Some(now.monotonic);
+                    self.record_transfer(channel);
                 }
                 _ => {}
             }
@@ -235,6 +233,21 @@ impl Session {
         }
         self.link.exchange_credits(&packet, self.reassembly.received);
         Ok(())
+    }
+
+    /// Records that a part of an unfinished gossip message has arrived.
+    fn record_transfer(&self, channel: LinkChannel) {
+        let now = self.peers.now();
+        let mut table = self.peers.table.lock();
+        let peer = table.row(self.node, now);
+        peer.transferred_at = Some(now.monotonic);
+        if channel == LinkChannel::Bulk {
+            let start = match &peer.bulk_transfer {
+                Some(transfer) if self.reassembly.is_inside_message(channel) => transfer.start,
+                _ => now.monotonic,
+            };
+            peer.bulk_transfer = Some(start..now.monotonic);
+        }
     }
 
     fn handle(&mut self, channel: LinkChannel, message: LinkMessage) {

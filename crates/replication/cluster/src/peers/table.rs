@@ -133,6 +133,8 @@ pub(super) struct Peer {
     failing_since: Option<Duration>,
     /// The monotonic time at which a part of an unfinished gossip message last arrived.
     pub(super) transferred_at: Option<Duration>,
+    /// When the first and the latest part of the last such message on the bulk channel arrived.
+    pub(super) bulk_transfer: Option<core::ops::Range<Duration>>,
     round_trips: VecDeque<Duration>,
     announcement: Arc<Announcement>,
 }

@@ -165,6 +165,7 @@ mod tests {
     fn entries_are_bounded_and_time_resets_stay_alone() {
         assert_eq!(check(&[1; 70]), [(64, 64), (6, 70)]);
         assert_eq!(check(&[ENTRY_MAX - 1, 1, 1, ENTRY_MAX]), [(2, 2), (1, 3), (1, 4)]);
+        assert_eq!(check(&[1, 2 * ENTRY_MAX, 1]), [(1, 1), (1, 2), (1, 3)]);
         assert_eq!(check(&[1, 1, 0, 1]), [(2, 2), (1, 3), (1, 4)]);
     }
 }

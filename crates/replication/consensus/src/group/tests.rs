@@ -319,9 +319,9 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
     let other = VOTERS.into_iter().find(|n| *n != leader).unwrap();
     let ReadError(reason) = cluster.group(other).read_index().await.unwrap_err();
     assert!(reason.contains("forward"), "{reason}");
-    let large = Bytes::from(vec![0; ENTRY_MAX + 1]);
+    let large = Bytes::from(vec![0; COMMAND_BYTES_MAX + 1]);
     let rejected = cluster.group(leader).propose(large, Duration::from_secs(1)).await;
-    assert_eq!(rejected, Err(ProposeError::TooLarge(ENTRY_MAX + 1)));
+    assert_eq!(rejected, Err(ProposeError::TooLarge(COMMAND_BYTES_MAX + 1)));
 }
 
 #[tokio::test(start_paused = true)]

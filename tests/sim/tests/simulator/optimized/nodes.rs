@@ -57,6 +57,7 @@ fn regression_seeds_pass() {
     println!("{counts}");
     let missed = counts.missed();
     assert!(!missed.iter().any(|name| name.ends_with(", on followers")), "{missed:?}");
+    assert!(!missed.contains(&"rule watch-misses-nothing"), "{missed:?}");
 }
 
 #[test]
@@ -167,6 +168,22 @@ fn detects_a_wait_that_skips_followers() {
         })
     });
     assert!(is_detected, "none of eight seeds found a follower without a propagated write");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn detects_split_change_sets_and_a_watch_that_skips_changes() {
+    for (bug, symptom) in [
+        ("split-change-sets", "decided on a part of change set"),
+        ("watch-skips-changes", "did not report revision"),
+    ] {
+        let args_for = |seed| ["--in-process", "--seconds", "20", "--bug", bug, "--seed", seed];
+        let is_detected = [["1", "2"], ["3", "4"], ["7", "11"]].iter().any(|seeds| {
+            let outputs = run_parallel([&args_for(seeds[0]), &args_for(seeds[1])]);
+            outputs.iter().any(|output| stdout_text(output).contains(symptom))
+        });
+        assert!(is_detected, "none of six seeds detected {bug}");
+    }
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn passing_run_separates_refusals_from_outages() {
     let counts = outcome.calls.get_mut("read user").unwrap();
     counts.refusals.insert("too stale".to_owned(), 3);
     counts.outages.insert("no quorum".to_owned(), 2);
-    assert_conclusion(&outcome, 0, "PASSED: all 12 guarantees held under 1 fault. For more");
+    assert_conclusion(&outcome, 0, "PASSED: all 14 guarantees held under 1 fault. For more");
     let text = outcome.to_text().unwrap();
     assert!(text.contains("expected refusals:   3 (3 too stale)"), "{text}");
     assert!(text.contains("outage errors:       2 (2 no quorum)"), "{text}");

@@ -13,11 +13,13 @@ use tidegate_proto::{
     sts::v1::GetCallerIdentityRequest,
 };
 
-use super::Session;
+use super::{Session, changes::SetUser};
 use crate::check::operations::{self, DesiredState, Register, RegisterKind};
 
 /// Number of grant registers that all sessions write.
 const GRANT_COUNT: usize = 4;
+/// Number of users that every change set writes.
+const SET_USER_COUNT: usize = 2;
 
 /// A managed policy that allows nothing the workload requests.
 const NOOP_POLICY: &str = concat!(
@@ -48,6 +50,11 @@ impl Session {
             let register =
                 shared.add_register(format!("grant of {user}"), RegisterKind::Grant { user, arn });
             shared.shared_registers.lock().push(register);
+        }
+        for index in 0..SET_USER_COUNT {
+            let name = self.create_user(format!("{prefix}-set-{index}")).await?;
+            let arn = format!("arn:aws:iam::{account}:user{}{name}", shared.path());
+            shared.set_users.lock().push(SetUser { name, arn });
         }
         let request = CreatePolicyRequest {
             policy_name: format!("{prefix}-policy"),

@@ -172,6 +172,11 @@ pub(in crate::peers) struct Reassembly {
 }
 
 impl Reassembly {
+    /// Returns true if a part of a message on `channel` has arrived, but not its end.
+    pub(in crate::peers) fn is_inside_message(&self, channel: LinkChannel) -> bool {
+        self.partial.contains_key(&channel)
+    }
+
     /// Adds a fragment, and returns the message that it completes.
     pub(in crate::peers) fn add(&mut self, fragment: Fragment) -> Result<Option<Bytes>, Status> {
         let channel = fragment.channel();
