@@ -59,6 +59,12 @@ struct Inner {
 /// The frame size above which the next entry starts a new frame.
 const FRAME_BYTES: usize = 64 << 10;
 
+// The largest change set fits in one page. `Record::size` adds 64 bytes to a key and its value.
+const _: () = assert!(
+    tidegate_model::CHANGE_SET_WRITTEN_BYTES_MAX + 64 * tidegate_model::CHANGE_SET_RECORDS_MAX
+        <= tidegate_replica::WRITE_BYTES_MAX
+);
+
 /// The records of consecutive entries, grouped into frames.
 #[derive(Default)]
 struct FrameBuilder {

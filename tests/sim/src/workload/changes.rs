@@ -13,7 +13,7 @@ use tidegate_proto::{
     change::v1::{WatchRequest, watch_response},
     decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse},
 };
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     ClientContext, RETRY_DELAY, Session, bulk::POLICY_BYTES, describe_error, register_request,
@@ -30,7 +30,9 @@ const LARGE_SHARE: f64 = 0.1;
 const DECISIONS_PER_SET: u32 = 3;
 const PAUSE_MS_MAX: u64 = 1_000;
 /// The longest time for which the watch stays at one node.
-const STREAM_MS_MAX: u64 = 6_000;
+const STREAM_MS_MAX: u64 = 4_000;
+/// The longest time between two streams. The next node must report the sets of that time.
+const ABSENCE_MS_MAX: u64 = 3_000;
 
 fn arn(user: &str) -> String {
     format!("arn:aws:iam::000000000001:user/{user}")
@@ -79,9 +81,11 @@ pub async fn run_watch(context: ClientContext) -> Result<(), BoxError> {
         let deadline = Instant::now() + length.min(remaining);
         if let Err(error) = session.read_stream(node, &mut watch, deadline).await {
             tracing::info!(node, error = describe_error(&error), "watch failed");
-            sleep_until(deadline).await;
         }
         token = watch.token().to_owned();
+        drop(watch);
+        let absence = Duration::from_millis(session.random.random_range(1..ABSENCE_MS_MAX));
+        sleep(absence.min(session.context.end.saturating_sub(elapsed()))).await;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use tidegate_proto::{
     change::v1::{WatchRequest, watch_response::Event},
     decision::v1::{AuthorizeRequest, AuthorizeResponse},
 };
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Session;
 use crate::{
@@ -26,7 +26,9 @@ const PAUSES_PER_SET: u32 = 4;
 /// The share of the sets whose last step must fail.
 const INVALID_SHARE: f64 = 0.2;
 /// How long the watch stays at one node.
-const STREAM_TIME: Duration = Duration::from_secs(1);
+const STREAM_TIME: Duration = Duration::from_millis(700);
+/// The time between two streams. The next node must report the sets of that time.
+const ABSENCE: Duration = Duration::from_millis(300);
 
 /// A user that every change set writes.
 #[derive(Clone, Debug)]
@@ -136,7 +138,8 @@ impl Session {
             };
             self.shared.recorder.count_request("watch", outcome);
             token = watch.token().to_owned();
-            sleep_until(deadline).await;
+            drop(watch);
+            sleep(ABSENCE).await;
         }
     }
 
