@@ -35,7 +35,10 @@ fn value_form(key: &Key) -> Format {
         Key::Policy(..) => Format::message::<record::Policy>(),
         Key::PolicyVersion(..) => Format::message::<record::PolicyVersion>(),
         Key::Inline(..) => Format::message::<record::InlinePolicy>(),
-        Key::Attachment(..) | Key::Member(..) => Format::message::<record::Edge>(),
+        // The last two never have a value.
+        Key::Attachment(..) | Key::Member(..) | Key::Touched(..) | Key::Unregistered(..) => {
+            Format::message::<record::Edge>()
+        }
         Key::AccessKey(..) => Format::message::<record::AccessKey>(),
         Key::Resource(..) => Format::message::<Resource>(),
         Key::ImportedQuarantine(..) => Format::message::<node_local::Quarantine>(),
@@ -107,6 +110,7 @@ fn golden_records_round_trip() {
     forms.push(Format::message::<node_local::LastUsed>());
     forms.push(Format::message::<node_local::FollowerReport>());
     forms.push(Format::message::<node_local::UsageCheckpoint>());
+    forms.push(Format::message::<node_local::WatchLease>());
     assert_eq!(mismatches("records", &forms), [""; 0]);
 }
 
@@ -127,6 +131,7 @@ fn golden_keys_round_trip() {
         NodeLocalKey::LastUsed(7, name()),
         NodeLocalKey::UsageCheckpoint,
         NodeLocalKey::FollowerReport(7, name()),
+        NodeLocalKey::WatchLease,
     ];
     let sample_keys = sample_keys.iter().filter_map(|key| key.encode(node)).map(Vec::from);
     let rewrite = |bytes: &[u8]| {

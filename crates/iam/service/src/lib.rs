@@ -41,6 +41,7 @@ mod sts;
 mod token;
 mod trusted;
 mod view;
+pub mod watch;
 
 pub use authenticate::{
     AuthenticationError, Caller, authenticate, authenticate_relayed, cache::CredentialCache, check,

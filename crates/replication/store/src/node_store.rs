@@ -518,13 +518,13 @@ impl NodeStore {
         Ok(page)
     }
 
-    /// Returns the next keys whose last write is later than `after` in its origin; none at the end.
-    /// `row` tracks the progress, and starts as `None`.
+    /// Returns the next keys whose last write is later than `after` in its origin, each with that
+    /// write's sequence; none at the end. `row` tracks the progress, and starts as `None`.
     pub fn keys_written_after(
         &self,
         after: Dot,
         row: &mut Option<Bytes>,
-    ) -> Result<Vec<Bytes>, StoreError> {
+    ) -> Result<Vec<(u64, Bytes)>, StoreError> {
         let Dot { origin, sequence } = after;
         loop {
             let position = self.position(origin)?;
@@ -540,7 +540,7 @@ impl NodeStore {
             if let Some(last) = step.last() {
                 *row = Some(last.row.clone());
             }
-            return Ok(step.into_iter().map(|found| found.key).collect());
+            return Ok(step.into_iter().map(|found| (found.sequence, found.key)).collect());
         }
     }
 

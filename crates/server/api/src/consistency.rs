@@ -188,6 +188,11 @@ impl ReadView {
         }
     }
 
+    /// Returns the view without its freshness.
+    pub(crate) fn into_shared(self) -> Arc<View> {
+        self.view
+    }
+
     /// Returns the last-used data as of `now`, in milliseconds since the Unix epoch.
     pub fn last_uses(&self, now: u64) -> LastUses<'_> {
         self.view.region.usage(now)

@@ -82,6 +82,8 @@ pub enum Queue {
     FollowerUpdates,
     /// The chunks of followers' snapshots.
     FollowerSnapshots,
+    /// The changes for watchers.
+    Watches,
 }
 
 /// A deviation from the default: a signed, cheap request that needs a permission.

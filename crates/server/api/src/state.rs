@@ -1,7 +1,11 @@
 //! The state that client requests share.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_base::{AccountId, Tenancy};
 use tidegate_cluster::Cluster;
@@ -39,6 +43,8 @@ pub struct Api {
     pub global_keys: GlobalKeys,
     /// The followers that are connected to this node.
     pub followers: Arc<Followers>,
+    /// When this node last wrote its watch lease, on the monotonic clock.
+    pub(crate) watch_lease_renewed_at: Mutex<Option<Duration>>,
     /// Last-used data that has not been written yet.
     pub usage: Arc<Usage>,
     /// Set only by a development cluster.
@@ -77,6 +83,7 @@ impl Api {
             )?,
             global_keys: GlobalKeys::default(),
             followers: Arc::default(),
+            watch_lease_renewed_at: Mutex::default(),
             usage: Arc::default(),
             observer: OnceLock::new(),
             history: OnceLock::new(),

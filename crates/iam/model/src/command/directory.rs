@@ -22,7 +22,10 @@ use super::{
     group::{Changes, GroupResult, LogEntry, check_request_id, check_sizes, origin, records},
     retry::{store_outcome, stored_outcome},
 };
-use crate::{ApplyOutput, DirectoryState, Envelope, LocalPlacement, Outcome, Rejection};
+use crate::{
+    ApplyOutput, DirectoryState, Envelope, LocalPlacement, Outcome, Rejection,
+    record::version::SAFE_DEFAULTS_VERSION,
+};
 
 /// Allowed numbers of voters. An even number tolerates no more failures than the odd number below
 /// it.
@@ -67,6 +70,9 @@ impl DirectoryState {
         let changes = Changes::default();
         let mut cx = DirectoryContext { directory: self, time, envelope, changes };
         let reply = rule(&mut cx)?;
+        if self.version() >= SAFE_DEFAULTS_VERSION {
+            cx.changes.add_unregistered(self);
+        }
         let placement = LocalPlacement::default();
         Ok((records(origin(GroupId::DIRECTORY), index, &placement, cx.changes.writes), reply))
     }

@@ -70,6 +70,9 @@ pub enum Key {
     Outbound(u64),
     /// An imported AWS managed policy, by its ARN in the `aws` partition. Case is preserved.
     AwsPolicy(u64, String),
+    /// The ARN of an entity that was deleted or renamed, or lost a credential. It is only ever a
+    /// tombstone, for `Watch`.
+    Touched(u64, String),
     Cluster,
     Node(u64),
     /// The placement of a Raft group.
@@ -109,6 +112,9 @@ pub enum Key {
     Roster(u64),
     /// A resource behind a gateway, by its ARN without the partition. Case is preserved.
     Registration(String),
+    /// A registered resource that an account has lost, by that account and its ARN. It is only ever
+    /// a tombstone, for `Watch`.
+    Unregistered(u64, String),
 }
 
 /// Concatenates the parts of a key. The names are separated by zero bytes.
@@ -146,6 +152,7 @@ impl Key {
             Self::SessionRevocation(a, role) => encode(34, *a, &[], &[role]),
             Self::Outbound(a) => encode(45, *a, &[], &[]),
             Self::AwsPolicy(a, arn) => encode(46, *a, &[], &[arn]),
+            Self::Touched(a, arn) => encode(47, *a, &[], &[arn]),
             Self::Cluster => encode(64, 0, &[], &[]),
             Self::Node(n) => encode(65, *n, &[], &[]),
             Self::Placement(g) => encode(66, u64::from(*g), &[], &[]),
@@ -161,6 +168,7 @@ impl Key {
             Self::CustomKeyId(id) => encode(69, 0, &[], &[id]),
             Self::Registration(name) => encode(96, 0, &[], &[name]),
             Self::Roster(position) => encode(103, *position, &[], &[]),
+            Self::Unregistered(a, arn) => encode(104, *a, &[], &[arn]),
             Self::Departed(n) => encode(75, *n, &[], &[]),
             Self::ApplyVersion(g) => encode(89, u64::from(*g), &[], &[]),
             Self::MigrationSource(a, epoch) => encode(77, *a, &epoch.to_be_bytes(), &[]),
@@ -214,6 +222,7 @@ impl Key {
             50 if number == 0 => Some(Self::Alias(text(rest)?)),
             45 => without_suffix(Self::Outbound(number)),
             46 => Some(Self::AwsPolicy(number, text(rest)?)),
+            47 => Some(Self::Touched(number, text(rest)?)),
             64 if number == 0 => without_suffix(Self::Cluster),
             65 => without_suffix(Self::Node(number)),
             66 => without_suffix(Self::Placement(number.try_into().ok()?)),
@@ -228,6 +237,7 @@ impl Key {
             101 => Some(Self::OrganizationTags(number, text(rest)?)),
             102 => Some(Self::AccountCreation(number, text(rest)?)),
             103 => without_suffix(Self::Roster(number)),
+            104 => Some(Self::Unregistered(number, text(rest)?)),
             75 => without_suffix(Self::Departed(number)),
             89 => without_suffix(Self::ApplyVersion(number.try_into().ok()?)),
             77 => Some(Self::MigrationSource(number, u64::from_be_bytes(rest.try_into().ok()?))),
@@ -264,6 +274,8 @@ mod tests {
             Key::SessionRevocation(7, t("AROA")),
             Key::Outbound(7),
             Key::AwsPolicy(7, t("arn:aws:iam::aws:policy/X")),
+            Key::Touched(7, t("arn:aws:iam::000000000007:user/a/Ada")),
+            Key::Unregistered(7, t("arn:aws:s3:::photos")),
             Key::Cluster,
             Key::Node(3),
             Key::Placement(2),
@@ -308,7 +320,7 @@ mod tests {
                 45_u8..=51,
                 64_u8..=70,
                 75_u8..=78,
-                96_u8..=102,
+                96_u8..=104,
             ],
             number in prop_oneof![any::<u64>(), 0_u64..3],
             rest in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..4, 97_u8..100], 0..40),

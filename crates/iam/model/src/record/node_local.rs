@@ -13,6 +13,7 @@
 pub(crate) mod checkpoint;
 pub(crate) mod follower;
 pub(crate) mod key;
+pub(crate) mod watch;
 
 use prost::Message;
 use tidegate_base::AccountId;

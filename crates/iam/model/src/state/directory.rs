@@ -242,6 +242,7 @@ impl DirectoryState {
                 apply_entry(&mut self.signing_keys, (node, number), value)?;
             }
             Key::Registration(key) => self.registry.set(&key, value.map(decode).transpose()?)?,
+            Key::Unregistered(..) if value.is_none() => {}
             _ => return Err(BadRecord("account key found in the directory".to_owned())),
         }
         Ok(())

@@ -85,6 +85,7 @@ impl GroupState {
             | Key::MigrationSource(a, _)
             | Key::Fence(a, _)
             | Key::AwsPolicy(a, _)
+            | Key::Touched(a, _)
             | Key::Outbound(a) => *a,
             _ => return Err(BadRecord("directory key found in an account Raft group".to_owned())),
         };

@@ -27,6 +27,7 @@ use crate::{
         checkpoint::{StoredCheckpoint, UsageCheckpoint},
         follower::FollowerReport,
         key::NodeLocalKey,
+        watch::WatchLease,
     },
 };
 
@@ -61,6 +62,8 @@ pub struct NodeLocalState {
     checkpoints: OrdMap<(NodeId, u32), StoredCheckpoint>,
     /// Keyed by account and follower.
     followers: TimesByWriter<FollowerReport>,
+    /// The end of the latest [`WatchLease`].
+    watched_until: u64,
 }
 
 /// Returns `true` if a quarantine that expires at `until` can be deleted, allowing for clock skew
@@ -125,6 +128,7 @@ impl Lattice for NodeLocalState {
         self.revocations.merge(&other.revocations);
         self.last_used.merge(&other.last_used);
         self.followers.merge(&other.followers);
+        self.watched_until = self.watched_until.max(other.watched_until);
         for (writer, stored) in &other.checkpoints {
             self.raise_checkpoint(*writer, *stored);
         }
@@ -184,6 +188,9 @@ impl NodeLocalState {
             NodeLocalKey::FollowerReport(account, id) => {
                 self.followers.raise(account, id.into(), (node, 0), decode(value)?);
             }
+            NodeLocalKey::WatchLease => {
+                self.watched_until = self.watched_until.max(decode::<WatchLease>(value)?.until);
+            }
             NodeLocalKey::UsageCheckpoint => {
                 let (sequence, checkpoint) =
                     (record.dot.sequence, *decode::<UsageCheckpoint>(value)?);
@@ -197,6 +204,11 @@ impl NodeLocalState {
     fn raise_checkpoint(&mut self, writer: (NodeId, u32), stored: StoredCheckpoint) {
         let current = self.checkpoints.entry(writer).or_insert(stored);
         *current = stored.max(*current);
+    }
+
+    /// Returns true if a node's [`WatchLease`] lasts beyond `now`, in Unix milliseconds.
+    pub fn is_watched(&self, now: u64) -> bool {
+        now < self.watched_until
     }
 
     /// Returns the latest checkpoint of each incarnation of a node, oldest incarnation first.
@@ -230,7 +242,7 @@ impl NodeLocalState {
             NodeLocalKey::FollowerReport(..) => {
                 decode(value).is_ok_and(|r: Arc<FollowerReport>| followers::is_obsolete(&r, now))
             }
-            NodeLocalKey::UsageCheckpoint => false,
+            NodeLocalKey::UsageCheckpoint | NodeLocalKey::WatchLease => false,
         }
     }
 

@@ -254,6 +254,7 @@ impl AccountState {
             Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
             Key::AwsPolicy(_, arn) => self.set_aws_policy(arn, value.map(decode).transpose()?),
             Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
+            Key::Touched(..) if value.is_none() => {}
             _ => return Err(BadRecord("directory key found in an account".to_owned())),
         }
         if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {

@@ -3,6 +3,8 @@
 //!
 //! A member that does not respond holds them back only up to [`TOMBSTONES_KEPT`]. When it returns,
 //! it is behind the store's floor and receives a full state, which replaces its records.
+//!
+//! While any node has a watch lease, both limits spare the tombstones of the last grace period.
 
 use core::time::Duration;
 use std::{
@@ -31,6 +33,8 @@ pub(crate) struct TombstoneGc {
     grace: Duration,
     /// The monotonic time and the positions that every member had published, oldest first.
     samples: VecDeque<(Duration, Clock)>,
+    /// The same for the members that responded.
+    heard_samples: VecDeque<(Duration, Clock)>,
     /// The time of the last check for excess tombstones, and the most that it could have allowed.
     checked: (Duration, Clock),
 }
@@ -55,10 +59,28 @@ fn excess<E>(
     Ok(if is_held_back { beyond_silent } else { before_kept(stable) })
 }
 
+/// Removes the samples that are at least `age` old, and returns the latest of them.
+fn take_older(
+    samples: &mut VecDeque<(Duration, Clock)>,
+    age: Duration,
+    now: Duration,
+) -> Option<Clock> {
+    let mut latest = None;
+    while samples.front().is_some_and(|(at, _)| *at + age <= now) {
+        latest = samples.pop_front();
+    }
+    latest.map(|(_, clock)| clock)
+}
+
 impl TombstoneGc {
     /// `grace` is how long a position must be stable before tombstones up to it are collected.
     pub(crate) fn new(grace: Duration) -> Self {
-        Self { grace, samples: VecDeque::new(), checked: (Duration::ZERO, Clock::default()) }
+        Self {
+            grace,
+            samples: VecDeque::new(),
+            heard_samples: VecDeque::new(),
+            checked: (Duration::ZERO, Clock::default()),
+        }
     }
 
     /// Returns true if the next sample is due.
@@ -71,11 +93,14 @@ impl TombstoneGc {
     /// period.
     pub(crate) fn sample(&mut self, now: Duration, stable: Clock) -> Option<Clock> {
         self.samples.push_back((now, stable));
-        let mut collectable = None;
-        while self.samples.front().is_some_and(|(at, _)| *at + self.grace <= now) {
-            collectable = self.samples.pop_front();
-        }
-        collectable.map(|(_, clock)| clock)
+        take_older(&mut self.samples, self.grace, now)
+    }
+
+    /// Like [`Self::sample`], for the Raft groups' positions of the members that respond.
+    fn sample_heard(&mut self, now: Duration, mut heard: Clock) -> Option<Clock> {
+        heard.retain(|origin| origin.group().is_some());
+        self.heard_samples.push_back((now, heard));
+        take_older(&mut self.heard_samples, self.grace, now)
     }
 
     /// Returns true if it is time to check for excess tombstones, and records the check.
@@ -107,14 +132,22 @@ impl GossipDriver {
     /// Collects a batch of tombstones that no member needs. Groups in which this node votes are
     /// skipped: their next write collects them, so that only the log changes their rows.
     pub(crate) fn collect_tombstones(&mut self, now: Duration) -> Result<(), StoreError> {
+        let is_watched = self.views.load().region.is_watched(self.platform.real_wall().0);
         if self.tombstone_gc.is_due(now) {
             if let Some(collectable) = self.tombstone_gc.sample(now, self.replica.stable_clock()) {
                 self.allow_collection(&collectable);
             }
-            let remaining = i64::try_from(self.store.tombstones()?).unwrap_or(i64::MAX);
-            self.metrics.tombstones.set(remaining);
+            let remaining = self.store.tombstones()?;
+            let heard = self.tombstone_gc.sample_heard(now, self.replica.stable_clock_of_heard());
+            if is_watched
+                && remaining > TOMBSTONES_KEPT
+                && let Some(heard) = heard
+            {
+                self.allow_collection(&heard);
+            }
+            self.metrics.tombstones.set(i64::try_from(remaining).unwrap_or(i64::MAX));
         }
-        if self.tombstone_gc.begin_check(now, self.replica.published_clock()) {
+        if !is_watched && self.tombstone_gc.begin_check(now, self.replica.published_clock()) {
             let (stable, heard) =
                 (self.replica.stable_clock(), self.replica.stable_clock_of_heard());
             let excess = excess(&stable, &heard, || self.store.tombstones())?;

@@ -64,7 +64,9 @@ impl Ledger {
             Some((NodeLocalKey::LastUsed(_, cell), _)) if !cell.contains('/') => {
                 (Category::Activity, bytes)
             }
-            Some((NodeLocalKey::UsageCheckpoint, _)) => (Category::Activity, bytes),
+            Some((NodeLocalKey::UsageCheckpoint | NodeLocalKey::WatchLease, _)) => {
+                (Category::Activity, bytes)
+            }
             _ => (Category::Other, bytes),
         }
     }

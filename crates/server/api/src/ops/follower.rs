@@ -5,9 +5,9 @@ mod session;
 mod tokens;
 mod update;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use futures::{StreamExt as _, stream};
+use futures::StreamExt as _;
 use tidegate_authn::payload_hash;
 use tidegate_base::Timeout;
 use tidegate_decision_protocol::parse_duration;
@@ -15,11 +15,9 @@ use tidegate_model::node_local::FollowerReport;
 use tidegate_net::platform::random_id;
 use tidegate_proto::follower::v1 as pb;
 use tidegate_service::follower::{Cursor, NAME_BYTES_MAX};
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
 
 use self::session::Session;
-use super::wire::MessageStream;
+use super::{feed, wire::MessageStream};
 use crate::{
     consistency::wait_for_positions,
     context::ClusterContext,
@@ -31,8 +29,6 @@ use crate::{
 const ACTION: &str = "tidegate:Follow";
 /// How long a node waits for the first message, and then to catch up with its cursor.
 const START_TIMEOUT: Timeout = Timeout::from_secs(2);
-/// How long a follower has to read the end of its stream before its connection is closed.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The length of a follower's public ID, in hexadecimal digits.
 const ID_DIGITS: usize = 32;
 
@@ -101,25 +97,8 @@ pub(crate) async fn follow(
             acknowledged: SentView { current_at: cx.monotonic(), ..SentView::default() },
         },
     );
-    // The response is not polled while the follower reads nothing, so only a task can time out.
-    let (output, messages) = mpsc::channel(1);
-    let session = Session::new(Arc::clone(api), caller, cursor, registered, reports, input, output);
-    let ((finish, finished), (reading, read)) = (oneshot::channel(), oneshot::channel::<()>());
-    let request = cx.head().source.slot.clone();
-    tokio::spawn(async move {
-        let _ = finish.send(session.run(first, apply_version_max).await);
-        // Only closing the connection drops a response that is not polled. A caller could otherwise
-        // keep its slots after it has lost access.
-        if tokio::time::timeout(UNREAD_TIMEOUT, read).await.is_err()
-            && let Some(request) = request
-        {
-            request.close_connection();
-        }
-    });
-    let last_messages = stream::once(async move {
-        // Unread messages take memory until the response is dropped, even after the task has ended.
-        let _held = (slot, reading);
-        stream::iter(finished.await.unwrap_or_else(|error| vec![Err(ApiError::internal(error))]))
-    });
-    Ok(ReceiverStream::new(messages).map(Ok).chain(last_messages.flatten()).boxed())
+    Ok(feed::spawn(cx, slot, |output| {
+        Session::new(Arc::clone(api), caller, cursor, registered, reports, input, output)
+            .run(first, apply_version_max)
+    }))
 }

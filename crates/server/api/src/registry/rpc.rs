@@ -31,7 +31,7 @@ use crate::{
         },
         audit, compliance, decision, escalation, follower, gateway, hardware_tokens,
         inbox::REVALIDATE_INTERVAL,
-        propagation, quarantine, resources, service_definitions, sign_in, workload,
+        propagation, quarantine, resources, service_definitions, sign_in, watch, workload,
     },
 };
 
@@ -194,6 +194,9 @@ handlers! {
 
     // FollowerService
     Follow => follower::follow;
+
+    // ChangeService
+    Watch => watch::watch;
 
     // GatewayService
     AuthorizeSignedRequest => gateway::authorize_signed_request;

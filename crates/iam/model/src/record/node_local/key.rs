@@ -25,10 +25,14 @@ pub enum NodeLocalKey {
     UsageCheckpoint,
     /// A `FollowerReport`, by account and the follower's public ID.
     FollowerReport(u64, String),
+    /// The writer's `WatchLease`.
+    WatchLease,
 }
 
 /// The text in the key of a checkpoint, which belongs to no account.
 const CHECKPOINT_NAME: &str = "usage";
+/// The same for a lease.
+const LEASE_NAME: &str = "watch";
 
 impl NodeLocalKey {
     /// Encodes the key for `writer`, or returns `None` if `writer` is not a node.
@@ -40,6 +44,7 @@ impl NodeLocalKey {
             Self::LastUsed(account, cell) => (130, account, cell.as_str()),
             Self::UsageCheckpoint => (131, &0, CHECKPOINT_NAME),
             Self::FollowerReport(account, id) => (132, account, id.as_str()),
+            Self::WatchLease => (133, &0, LEASE_NAME),
         };
         let mut b = BytesMut::with_capacity(21 + text.len());
         b.put_u8(kind);
@@ -68,6 +73,7 @@ impl NodeLocalKey {
             130 => Self::LastUsed(account, text),
             131 if account == 0 && text == CHECKPOINT_NAME => Self::UsageCheckpoint,
             132 => Self::FollowerReport(account, text),
+            133 if account == 0 && text == LEASE_NAME => Self::WatchLease,
             _ => return None,
         };
         Some((key, writer))

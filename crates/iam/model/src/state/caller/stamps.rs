@@ -56,6 +56,7 @@ impl Slot {
             | Key::AccessKey(..)
             | Key::ImportedQuarantine(..)
             | Key::Lift(..)
+            | Key::Touched(..)
             | Key::SessionRevocation(..) => return None,
             // A kind of record that is added later invalidates everything until it is listed here.
             _ => Self::SETTINGS,

@@ -250,7 +250,7 @@ pub(crate) async fn list_held_changes(
     let mut exists = BTreeMap::new();
     for step in cluster.propagation_delay().delayed_changes() {
         let due = wire::duration(step.due.saturating_sub(now));
-        for record in step.records {
+        for record in step.records.into_iter().filter(summary::is_listed) {
             let summary = summary::summarize(&view, exists.get(&record.key).copied(), &record);
             let (group, revision) = (step.group.0, record.dot.sequence);
             exists.insert(record.key, record.value.is_some());

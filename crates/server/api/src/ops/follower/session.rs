@@ -1,7 +1,7 @@
 //! The task that serves one follower: it handles requests, revalidates the caller and decides when
 //! to send an update.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::StreamExt as _;
 use tidegate_cluster::{ClusterHandle, config::audit::Effect};
@@ -25,20 +25,16 @@ use crate::{
     consistency::{ReadView, parse_tokens},
     error::ApiError,
     followers::{Registered, SentView},
-    ops::wire::MessageStream,
+    ops::{
+        feed::{self, PACE, REVALIDATE_INTERVAL, STALL_TIMEOUT},
+        wire::MessageStream,
+    },
     state::Api,
     usage::FollowerStream,
 };
 
-/// How long a follower may read nothing, send nothing or withhold an acknowledgment.
-pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The minimum time between two examinations of the view. It bounds the cost of a stream, however
-/// often the view changes or the follower pings.
-const PACE: Duration = Duration::from_millis(10);
 /// The messages, tokens and uses that are read per [`PACE`]. Flow control holds back the rest.
 const INPUT_ITEMS_MAX: usize = 256;
-/// How often the caller of an idle stream is revalidated.
-const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A checkpoint that the follower has not acknowledged yet.
 pub(super) struct Unacknowledged {
@@ -204,9 +200,7 @@ impl Session {
             let message = format!("the follower {cause} of account {account}: upgrade it");
             return Err(ServiceError::new(Reason::AccountFenced, message));
         }
-        let groups = view.groups_of(account);
-        cluster.check_not_stuck(&groups)?;
-        view.check_ceiling(cluster, &groups)?;
+        feed::check_fresh(cluster, &view, &view.groups_of(account))?;
         // An open stream is a use, or the inactivity control would deactivate its access key.
         self.api.usage.record_stream(caller, "follower", &mut self.used_minute, now);
         Ok(view)

@@ -8,27 +8,24 @@ use prost::Message as _;
 use tidegate_model::AccountState;
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
-    Reason, ServiceError,
+    ServiceError,
     follower::{Cursor, Entry, snapshot},
 };
 use tokio::time::Instant;
 
 use super::{
     delta::{Delta, Progress},
-    session::{STALL_TIMEOUT, Session, Unacknowledged},
+    session::{Session, Unacknowledged},
 };
 use crate::{
     consistency::{ReadView, not_propagated},
     followers::SentView,
     operation::Queue,
-    ops::wire,
+    ops::{feed, wire},
 };
 
 /// The size at which a message takes no more entries.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The total time that one update may wait for the follower to read. It bounds how long a slow
-/// follower keeps an old state of its account in memory.
-const BLOCKED_MAX: Duration = Duration::from_secs(300);
 
 /// Returns the entries of the next message; none at the end.
 fn take_chunk(entries: &mut impl Iterator<Item = Entry>) -> Vec<Entry> {
@@ -170,13 +167,9 @@ impl Session {
 
     /// Waits until the follower can take a message, and sends it if the caller still has access.
     async fn send(&mut self, event: Event, blocked: &mut Duration) -> Result<(), ServiceError> {
-        let (started, timeout) = (Instant::now(), BLOCKED_MAX.saturating_sub(*blocked));
-        let permit = self.output.clone().reserve_owned();
-        let permit = tokio::time::timeout(timeout.min(STALL_TIMEOUT), permit).await;
-        *blocked += started.elapsed();
-        let permit = permit.map_err(|_| self.stalled())?;
-        let permit =
-            permit.map_err(|_| ServiceError::new(Reason::NotReady, "the stream has ended"))?;
+        let Some(permit) = feed::reserve(&self.output, blocked).await else {
+            return Err(self.stalled());
+        };
         self.authorize()?;
         let response = pb::FollowResponse { event: Some(event) };
         self.api.cluster.metrics.followers.sent_bytes.inc_by(response.encoded_len() as u64);

@@ -30,6 +30,11 @@ fn contains(account: &AccountState, key: &Key) -> bool {
     }
 }
 
+/// Returns false for a record that only repeats another one's ARN for `Watch`.
+pub(super) fn is_listed(record: &Record) -> bool {
+    !matches!(Key::decode_at(&record.key), Some((_, Key::Touched(..) | Key::Unregistered(..))))
+}
+
 /// Summarizes the effect of `record` on `view`. `exists` overrides whether the view has the key, if
 /// an earlier pending record changes that.
 pub(super) fn summarize(view: &View, exists: Option<bool>, record: &Record) -> String {

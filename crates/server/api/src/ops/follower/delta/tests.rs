@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use prost::Message as _;
 use tidegate_base::AccountId;
 use tidegate_model::{
     GroupState,
     record::{Account, User},
 };
-use tidegate_replica::{Clock, GroupId, Record, Stamp};
+use tidegate_replica::{Clock, GroupId, Origin, Record, Stamp};
 use tidegate_store::{Batch, Committer, Engine, MemoryEngine};
 
 use super::*;
