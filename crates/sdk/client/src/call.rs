@@ -14,6 +14,9 @@ use crate::{
     sign::{self, SigningInput},
 };
 
+/// Maximum size of a response. That of a change set can be several times as large as its request.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
 /// Generates an idempotency key from 128 random bits.
 pub fn request_id() -> String {
     hex::encode(rand::rng().random::<[u8; 16]>())
@@ -159,7 +162,8 @@ impl Client {
             .attempt_timeout
             .min(deadline.saturating_duration_since(tokio::time::Instant::now()));
         request.set_timeout(timeout);
-        let mut grpc = Grpc::new(node.channel.clone());
+        let mut grpc =
+            Grpc::new(node.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let mut is_unsent = false;
         let call = async {
             grpc.ready().await.map_err(|e| Status::from_error(Box::new(e)))?;

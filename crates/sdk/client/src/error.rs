@@ -130,6 +130,30 @@ impl CallError {
         }
     }
 
+    /// Returns the index, from 0, of the step for which a change set was rejected.
+    pub fn step(&self) -> Option<usize> {
+        self.detail("step")?.parse().ok()
+    }
+
+    /// Returns the index, from 0, of the precondition for which a change set was rejected.
+    pub fn precondition(&self) -> Option<usize> {
+        self.detail("precondition")?.parse().ok()
+    }
+
+    /// Removes the `steps[N]` label from the message of a rejected change set, for a program that
+    /// describes the step in its own terms.
+    #[must_use]
+    pub fn without_step_label(mut self) -> Self {
+        if let Self::Rpc { status, .. } = &mut self
+            && let Some(labeled) = status.message().strip_prefix("steps[")
+            && let Some((_, message)) = labeled.split_once(": ")
+        {
+            let details = status.details().to_vec().into();
+            **status = Status::with_details(status.code(), message, details);
+        }
+        self
+    }
+
     /// Returns whether the same call may succeed later.
     pub fn retryable(&self) -> bool {
         matches!(self, Self::Rpc { retryable: true, .. })
@@ -228,6 +252,14 @@ mod tests {
         assert_eq!(error.to_string(), "test error (NOT_YET_PROPAGATED)");
         let CallError::Rpc { details, .. } = error else { panic!("expected an RPC error") };
         assert_eq!(details, BTreeMap::from([("node".to_owned(), "n5".to_owned())]));
+    }
+
+    #[test]
+    fn removes_only_the_label_of_a_step() {
+        for message in ["steps[0] (CreateUser): denied: no", "denied: no"] {
+            let error = CallError::from_status(Status::aborted(message)).without_step_label();
+            assert_eq!(error.to_string(), "denied: no (Aborted)");
+        }
     }
 
     #[test]

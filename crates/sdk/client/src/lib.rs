@@ -22,6 +22,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A [`ChangeSet`] applies several writes atomically, and a [`Watch`] reports what changes.
+//!
 //! To use the generated gRPC clients directly, build their requests with [`Client::sign`].
 //!
 //! A short-lived program starts sooner if it is built with `AWS_LC_SYS_NO_JITTER_ENTROPY=1`. The
@@ -29,6 +31,7 @@
 
 mod agent;
 mod call;
+mod change_set;
 mod connect;
 mod decision;
 mod error;
@@ -43,9 +46,11 @@ mod retries;
 mod sign;
 mod stream;
 mod tokens;
+mod watch;
 
 pub use agent::AgentAddress;
 pub use call::request_id;
+pub use change_set::{AppliedChangeSet, CHANGE_SET_BYTES_MAX, CHANGE_SET_STEPS_MAX, ChangeSet};
 pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
@@ -62,6 +67,7 @@ pub use retries::Retries;
 pub use sign::Credentials;
 pub use tidegate_proto::Operation;
 pub use tokens::token_covers;
+pub use watch::Watch;
 
 use std::{
     sync::{

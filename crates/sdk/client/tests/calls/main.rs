@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
+mod changes;
 mod server;
 
 use std::{sync::atomic::Ordering, time::Duration};

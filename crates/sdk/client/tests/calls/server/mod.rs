@@ -1,5 +1,7 @@
 //! A mock server that returns scripted responses and records requests.
 
+mod changes;
+
 use std::{
     collections::{BTreeSet, VecDeque},
     pin::Pin,
@@ -13,6 +15,7 @@ use std::{
 use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tidegate_proto::{
+    change::v1::change_service_server::ChangeServiceServer,
     cluster::v1::{self as cluster, cluster_service_server as cluster_server},
     common::v1::{ConsistencyMetadata, ResponseMetadata},
     propagation::v1::{self as propagation, propagation_service_server as propagation_server},
@@ -25,6 +28,8 @@ use tonic::{
     transport::{Identity, ServerTlsConfig},
 };
 use tonic_types::{ErrorDetails, StatusExt};
+
+pub(crate) use self::changes::Feed;
 
 /// A test CA and a server certificate that it signed.
 pub(crate) struct TestCa {
@@ -62,6 +67,8 @@ struct Script {
     tokens: Vec<Option<String>>,
     arrivals: Vec<String>,
     finishes: bool,
+    feeds: VecDeque<Feed>,
+    watch_tokens: Vec<String>,
 }
 
 /// A running mock server.
@@ -91,6 +98,7 @@ impl Server {
         let serving = tonic::transport::Server::builder()
             .tls_config(tls)
             .unwrap()
+            .add_service(ChangeServiceServer::new(services.clone()))
             .add_service(sts_server::StsServiceServer::new(services.clone()))
             .add_service(cluster_server::ClusterServiceServer::new(services.clone()))
             .add_service(propagation_server::PropagationServiceServer::new(services));
@@ -161,8 +169,9 @@ impl Services {
         let tokens = metadata.get("x-tidegate-at-least").map(|t| t.to_str().unwrap().to_owned());
         script.tokens.push(tokens.clone());
         if let Some(Reply::Error(reason, retryable)) = script.replies.pop_front() {
-            let metadata = [("retryable", retryable.to_string()), ("node", "n1".to_owned())];
-            let metadata = metadata.map(|(k, v)| (k.to_owned(), v));
+            let retryable = retryable.to_string();
+            let metadata = [("retryable", retryable.as_str()), ("node", "n1"), ("step", "1")];
+            let metadata = metadata.map(|(k, v)| (k.to_owned(), v.to_owned()));
             let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
             return Err(Status::with_error_details(Code::FailedPrecondition, "no", details));
         }
