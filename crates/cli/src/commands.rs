@@ -5,6 +5,7 @@ mod backup;
 mod bearer_token;
 mod bootstrap;
 mod call;
+mod changes;
 pub mod client;
 mod compliance;
 mod confirm;
@@ -94,7 +95,9 @@ pub struct GlobalOptions {
         conflicts_with = "dry_run"
     )]
     wait: Option<call::WaitScope>,
-    /// Request timeout, including retries; applies separately to connecting and to --wait
+    /// Request timeout, including retries
+    ///
+    /// It applies separately to connecting and to --wait.
     #[arg(long, global = true, default_value = "30s")]
     pub timeout: tidegate_base::HumanDuration,
     /// Validate the change without applying it
@@ -186,6 +189,9 @@ pub enum AdminCommand {
     /// Search, follow and verify the audit log
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Apply several writes atomically, and watch what changes
+    #[command(subcommand)]
+    Changes(changes::ChangesCommand),
     /// Enforce controls, review access and collect evidence for PCI DSS
     #[command(subcommand)]
     Compliance(compliance::ComplianceCommand),
@@ -240,6 +246,7 @@ pub fn run_admin(command: AdminCommand, globals: &GlobalOptions) -> CommandFutur
     match command {
         AdminCommand::Doctor(args) => Box::pin(doctor::run(args, globals)),
         AdminCommand::Audit(command) => Box::pin(audit::run(command, globals)),
+        AdminCommand::Changes(command) => Box::pin(changes::run(command, globals)),
         AdminCommand::Compliance(command) => Box::pin(compliance::run(command, globals)),
         AdminCommand::Service(command) => Box::pin(service::run(command, globals)),
         AdminCommand::Login(args) => Box::pin(login::run(args, globals)),

@@ -382,6 +382,12 @@ pub(crate) async fn connect_with(
     Ok(Client::connect_with_retries(&addresses, &ca, credentials, retries).await?)
 }
 
+/// Returns the access key ID and the secret in the output of a change set's `CreateAccessKey` step.
+pub(crate) fn created_key(output: &serde_json::Value) -> Option<(String, String)> {
+    let field = |name: &str| Some(output.get("AccessKey")?.get(name)?.as_str()?.to_owned());
+    field("AccessKeyId").zip(field("SecretAccessKey"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -68,6 +68,16 @@ def test_roles_and_policies_are_found_by_name(cluster, cli):
     cluster.tidegate("dev", "env", "--principal", "role/deploy")
 
 
+def test_a_user_is_created_with_its_policy_and_key_or_not_at_all(cluster, cli):
+    profile, missing = cluster.folder / "whole.toml", f"{IAM}:policy/missing"
+    assert "NO_SUCH_ENTITY" in cli("user create whole --dry-run --attach", missing, code=1)
+    cli("user create whole --attach reads --dry-run --save-profile", profile)
+    failed = cli("user create whole --attach", missing, "--save-profile", profile, code=1)
+    assert "nothing was changed" in failed and not profile.exists()
+    assert f"{IAM}:user/whole" in cli("user create whole --attach reads --save-profile", profile)
+    cli("can-i s3:GetObject arn:aws:s3:::photos/a", user="whole")
+
+
 def test_an_ambiguous_name_lists_the_choices(cluster, cli):
     for line in (
         "explain s3:GetObject --principal twin",

@@ -319,8 +319,8 @@ fn print_dry_run(
         let command = words.map(shell::quote).collect::<Vec<_>>().join(" ");
         output::print(&format!("dry run, nothing changed: `{command}` would succeed\n"))?;
     }
-    if globals.save_profile.is_some() || names.iter().any(|(path, _)| path.is_empty()) {
-        notice!("note: a dry run does not try --attach or --save-profile");
+    if globals.save_profile.is_some() {
+        notice!("note: a dry run saves no profile");
     }
     Ok(())
 }
@@ -367,7 +367,12 @@ pub(super) async fn run_on(
             path => set_field(&mut request, path, path, value)?,
         }
     }
-    let result = send(client, verb, &method, request, globals).await;
+    let is_compound = attach.is_some() || globals.save_profile.is_some();
+    let result = if verb.method == credentials::CREATE_USER && is_compound {
+        Box::pin(new_user::create(client, &request, attach, globals)).await
+    } else {
+        send(client, verb, &method, request, globals).await
+    };
     let mut response = with_name_hint(result, &resolver).await?;
     if globals.dry_run {
         print_dry_run(verb, &names, &response, globals)?;
@@ -375,11 +380,6 @@ pub(super) async fn run_on(
     }
     if let Some(path) = &globals.save_profile {
         credentials::save(&mut response, &globals.profile, path)?;
-    }
-    if verb.method == new_user::METHOD
-        && let Some(token) = new_user::finish(client, &response, attach, globals).await?
-    {
-        set_field(&mut response, "metadata.token", "token", &token)?;
     }
     if !print_structured(globals.output, &message_to_json(&response)?)? {
         let (list, columns) = verb.list;

@@ -4,8 +4,11 @@ use std::path::Path;
 
 use prost_reflect::{DynamicMessage, Value};
 
-use super::{BoxError, new_user, output::string_field, report::usage_error, verbs::Verb};
-use crate::profile;
+use super::{BoxError, output::string_field, report::usage_error, verbs::Verb};
+use crate::profile::{self, created_key};
+
+/// The RPC of `tidegate user create`, which can also create a key.
+pub(super) const CREATE_USER: &str = "tidegate.iam.v1.IamService/CreateUser";
 
 /// RPCs that return credentials, with the field paths of the access key ID, secret and session
 /// token.
@@ -59,32 +62,60 @@ pub(crate) fn save(
     let field = |path: &str| string_field(response, path);
     let fields = CREDENTIAL_FIELDS.into_iter().find(|(_, id, ..)| field(id).is_some());
     let Some((_, id, secret, session)) = fields else { return Ok(()) };
-    let mut profile = profile::read(template)?;
-    (profile.access_key_id, profile.secret_access_key) =
-        field(id).zip(field(secret)).ok_or("the response contains no secret to save")?;
-    profile.session_token = field(session);
-    // The new profile must not inherit operator privileges.
-    profile.recovery_key = None;
-    profile.login = None;
-    profile.endpoints = profile.endpoints_to_save();
-    profile::write_new(path, &profile)?;
+    let key = field(id).zip(field(secret)).ok_or("the response contains no secret to save")?;
+    write_profile(key, field(session), template, path)?;
     for secret in [secret, session] {
         redact(response, secret, &format!("saved to {}", path.display()));
     }
     Ok(())
 }
 
+/// Like [`save`], for the output of a change set's `CreateAccessKey` step.
+pub(super) fn save_step_output(
+    output: &mut serde_json::Value,
+    template: &Path,
+    path: &Path,
+) -> Result<(), BoxError> {
+    let key = created_key(output).ok_or("the response contains no secret to save")?;
+    write_profile(key, None, template, path)?;
+    if let Some(secret) = output.pointer_mut("/AccessKey/SecretAccessKey") {
+        *secret = format!("saved to {}", path.display()).into();
+    }
+    Ok(())
+}
+
+fn write_profile(
+    key: (String, String),
+    session_token: Option<String>,
+    template: &Path,
+    path: &Path,
+) -> Result<(), BoxError> {
+    let mut profile = profile::read(template)?;
+    (profile.access_key_id, profile.secret_access_key) = key;
+    profile.session_token = session_token;
+    // The new profile must not inherit operator privileges.
+    profile.recovery_key = None;
+    profile.login = None;
+    profile.endpoints = profile.endpoints_to_save();
+    profile::write_new(path, &profile)?;
+    Ok(())
+}
+
 /// Fails if `verb` returns no credentials, or if `path` exists. Call this before creating
 /// credentials, so that their secret is not lost.
 pub(crate) fn check_can_save(verb: &Verb, path: &Path) -> Result<(), BoxError> {
-    let mut methods =
-        CREDENTIAL_FIELDS.iter().map(|(method, ..)| *method).chain([new_user::METHOD]);
+    let mut methods = CREDENTIAL_FIELDS.iter().map(|(method, ..)| *method).chain([CREATE_USER]);
     if methods.all(|method| method != verb.method) {
         return Err(usage_error(format!(
             "`{} {}` does not return credentials, so --save-profile does not apply",
             verb.noun, verb.name
         )));
     }
+    check_is_new(path)
+}
+
+/// Fails if `path` exists.
+pub(super) fn check_is_new(path: &Path) -> Result<(), BoxError> {
     if path.exists() {
         return Err(usage_error(format!("`{}` already exists", path.display())));
     }

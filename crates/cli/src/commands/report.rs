@@ -83,7 +83,7 @@ pub(crate) struct WriteError {
     pub(crate) request_id: String,
 }
 
-/// A failed request, with a hint about a name in it.
+/// A failed request, with a hint about the part of it that is the cause.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 struct HintedError {
@@ -103,9 +103,15 @@ pub(crate) async fn with_name_hint<T>(
 ) -> Result<T, BoxError> {
     let Err(cause) = result else { return result };
     let reason = failed_call(&*cause).map_or_default(CallError::kind);
-    match Box::pin(resolver.hint(reason)).await {
-        Some(hint) => Err(HintedError { cause, hint }.into()),
-        None => Err(cause),
+    let hint = Box::pin(resolver.hint(reason)).await;
+    Err(with_hint(cause, hint))
+}
+
+/// Adds a line below the message of a failed request, if there is a hint.
+pub(crate) fn with_hint(cause: BoxError, hint: Option<String>) -> BoxError {
+    match hint {
+        Some(hint) => HintedError { cause, hint }.into(),
+        None => cause,
     }
 }
 

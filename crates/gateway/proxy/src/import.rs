@@ -1,32 +1,30 @@
 //! Creates the users, groups and policies of an import plan in an account.
 //!
 //! An import can be repeated. It changes nothing that it did not create, and does not bring back
-//! what was deleted since. A user has a temporary path until it is complete, and receives its key
-//! only after all of its restrictions.
+//! what was deleted since. Each policy, group and user is one change set. Keys cannot be part of a
+//! set, so a user has a temporary path until it has received them.
 
-pub(crate) mod requests;
+mod steps;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-use tidegate_base::UnixMillis;
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::s3::Profile;
 use tidegate_import::{ExportError, Settings, garage, minio};
 use tidegate_import_plan::{AccessKey, Change, Content, Entity, Item, Outcome, Plan, Step};
-use tidegate_proto::{
-    compliance::v1::UpdateUserStatusRequest, iam::v1 as pb, sts::v1::GetCallerIdentityRequest,
-};
+use tidegate_proto::{iam::v1 as pb, sts::v1::GetCallerIdentityRequest};
 
-use self::requests::{PendingWrite, change, send};
 use crate::{
     AdoptError, Adopter, ClusterConfig,
     buckets::rejection,
     clock::now,
     nodes::{Nodes, STRONG},
 };
+
+const UNSUPPORTED: &str = "it cannot be imported through the API";
 
 /// An error that stops an import.
 #[derive(Debug, thiserror::Error)]
@@ -58,8 +56,8 @@ pub enum ImportError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Existing {
     Nothing,
-    /// An interrupted import has created the entity. The step's other changes can be repeated.
-    Part,
+    /// An interrupted import has created the user, which may lack keys.
+    PendingUser,
     All,
     /// The account has a different entity with this name.
     Conflict,
@@ -117,10 +115,6 @@ fn settled_items(plan: &Plan, reserved_keys: &BTreeSet<String>) -> BTreeSet<Item
     settled
 }
 
-fn timestamp(date: UnixMillis) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: (date.0 / 1000).cast_signed(), nanos: 0 }
-}
-
 impl<'a> Importer<'a> {
     /// Connects with the credentials of an administrator of the account. A dry run changes nothing.
     pub async fn connect(
@@ -173,7 +167,8 @@ impl<'a> Importer<'a> {
         for step in plan.steps() {
             let dependencies: Vec<_> = step.items().flat_map(|(item, _)| item.parents()).collect();
             let missing = dependencies.iter().find_map(|item| skipped.get(item).copied());
-            let result = self.step(step, missing, &settled).await;
+            let result =
+                self.step(step, missing, &settled).await.map_err(CallError::without_step_label);
             let outcome = result.or_else(|error| rejection(error).map(Outcome::Skipped))?;
             if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, step.items().next()) {
                 skipped.insert(item.clone(), step.subject.as_str());
@@ -226,10 +221,8 @@ impl<'a> Importer<'a> {
         settled: &BTreeSet<Item>,
     ) -> Result<Outcome, CallError> {
         let skip = |reason: &str| Ok(Outcome::Skipped(reason.to_owned()));
-        let writes: Option<Vec<_>> = step.changes.iter().map(|change| self.write(change)).collect();
-        let (Some(writes), Some(Change::Create(item, content))) = (writes, step.changes.first())
-        else {
-            return skip("it cannot be imported through the API");
+        let Some((Change::Create(item, content), rest)) = step.changes.split_first() else {
+            return skip(UNSUPPORTED);
         };
         let existing = match item {
             Item::Policy(arn) => self.existing_policy(arn, content).await?,
@@ -248,7 +241,7 @@ impl<'a> Importer<'a> {
                 return skip("the account has a different one with this name");
             }
             (_, Some(subject)) => return skip(&format!("its {subject} is not imported")),
-            (Existing::Part, None) if matches!(item, Item::Entity(Entity::User(_))) => {}
+            (Existing::PendingUser, None) => {}
             (_, None) if settled.contains(item) => {
                 let reason = match item {
                     Item::Entity(Entity::User(_)) => "it was deleted or renamed after its import",
@@ -258,47 +251,54 @@ impl<'a> Importer<'a> {
             }
             (_, None) => {}
         }
+        // A pending user gets its keys only if it still has all of its restrictions.
+        let changes =
+            if existing == Existing::PendingUser { rest } else { step.changes.as_slice() };
+        let Some(mut set) = steps::change_set(changes) else { return skip(UNSUPPORTED) };
         if !self.is_dry_run {
-            for write in writes.into_iter().skip(usize::from(existing == Existing::Part)) {
-                write.await?;
+            if !set.is_empty() {
+                self.nodes.write(set.into_request()).await?;
             }
-        } else if let Item::Policy(arn) = item {
+            self.import_keys(step).await?;
+        } else if matches!(item, Item::Policy(_)) {
             // This finds a policy that has the name under another path.
-            let request = requests::create_policy(arn, content);
-            self.nodes.write(pb::CreatePolicyRequest { validate_only: true, ..request }).await?;
+            set.dry_run(true);
+            self.nodes.write(set.into_request()).await?;
         }
         Ok(Outcome::imported(self.is_dry_run))
     }
 
-    /// Returns the write for a change, or `None` if no store needs such a change.
-    fn write(&self, change: &Change) -> Option<PendingWrite<'_>> {
-        Some(match change {
-            Change::Create(item, content) => requests::create(&self.nodes, item, content)?,
-            Change::CreateAccessKey(key) => {
-                let restrictions = key.service_account.clone().unwrap_or_default();
-                let request = pb::ImportAccessKeyRequest {
-                    account_id: self.account.clone(),
-                    user_name: key.user.clone(),
-                    access_key_id: key.id.clone(),
-                    secret_access_key: key.secret.expose().to_owned(),
-                    inactive: !key.is_active,
-                    service_account: key.service_account.is_some(),
-                    policy_document: restrictions.policy,
-                    end_date: restrictions.end_date.map(timestamp),
-                    ..Default::default()
-                };
-                send(&self.operator.nodes, request)
+    /// Imports the keys of a step's user, and then gives the user its final path.
+    async fn import_keys(&self, step: &Step) -> Result<(), CallError> {
+        for change in &step.changes {
+            match change {
+                Change::CreateAccessKey(key) => {
+                    let restrictions = key.service_account.clone().unwrap_or_default();
+                    let request = pb::ImportAccessKeyRequest {
+                        account_id: self.account.clone(),
+                        user_name: key.user.clone(),
+                        access_key_id: key.id.clone(),
+                        secret_access_key: key.secret.expose().to_owned(),
+                        inactive: !key.is_active,
+                        service_account: key.service_account.is_some(),
+                        policy_document: restrictions.policy,
+                        end_date: restrictions.end_date.map(steps::timestamp),
+                        ..Default::default()
+                    };
+                    self.operator.nodes.write(request).await?;
+                }
+                Change::MoveUser { user, path } => {
+                    let request = pb::UpdateUserRequest {
+                        user_name: user.clone(),
+                        new_path: path.clone(),
+                        ..Default::default()
+                    };
+                    self.nodes.write(request).await?;
+                }
+                Change::Create(..) | Change::SetEndDate { .. } | Change::Command(_) => {}
             }
-            Change::SetEndDate { user, date } => {
-                let (user_name, end_date) = (user.clone(), Some(timestamp(*date)));
-                let request = UpdateUserStatusRequest { user_name, end_date, ..Default::default() };
-                send(&self.nodes, request)
-            }
-            Change::MoveUser { user, path } => {
-                change!(&self.nodes, UpdateUserRequest { user_name: user, new_path: path })
-            }
-            Change::Command(_) => return None,
-        })
+        }
+        Ok(())
     }
 
     async fn existing_policy(&self, arn: &str, content: &Content) -> Result<Existing, CallError> {
@@ -337,15 +337,10 @@ impl<'a> Importer<'a> {
         let inline = self.nodes.read(&request).await?.policy_names;
         let mut rest: BTreeSet<_> = step.items().skip(1).map(|(item, _)| item.clone()).collect();
         let attachment = |arn| Item::Attachment(Entity::Group(name.to_owned()), arn);
-        let is_part = inline.is_empty()
+        let has_nothing_else = inline.is_empty()
             && found.group.is_some_and(|group| group.path == path)
             && attached.into_iter().all(|policy| rest.remove(&attachment(policy.policy_arn)));
-        // A group gets members only when it is complete.
-        Ok(match (is_part, rest.is_empty(), found.users.is_empty()) {
-            (true, true, _) => Existing::All,
-            (true, false, true) => Existing::Part,
-            _ => Existing::Conflict,
-        })
+        Ok(if has_nothing_else && rest.is_empty() { Existing::All } else { Existing::Conflict })
     }
 
     async fn existing_user(
@@ -361,7 +356,7 @@ impl<'a> Importer<'a> {
             (Some(user), Some(Change::MoveUser { path, .. })) if user.path == *path => {
                 Existing::All
             }
-            (Some(user), _) if user.path == pending_path => Existing::Part,
+            (Some(user), _) if user.path == pending_path => Existing::PendingUser,
             _ => Existing::Conflict,
         })
     }

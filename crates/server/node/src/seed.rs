@@ -52,21 +52,37 @@ pub struct SeedAccount {
     pub keys: Vec<SeedKey>,
 }
 
+fn creates_principal(envelope: &Envelope) -> bool {
+    matches!(
+        envelope.command,
+        Some(Command::CreateUser(_) | Command::CreateGroup(_) | Command::CreateRole(_))
+    )
+}
+
 /// Splits commands into batches that fit in a log entry.
+///
+/// A batch is atomic. The creation of a principal starts a new one if the commands up to the next
+/// principal would not fit otherwise, so that no node sees a role with only some of its policies.
 fn batches(commands: &[Envelope]) -> Vec<Vec<Envelope>> {
-    let (mut all, mut bytes) = (Vec::<Vec<Envelope>>::new(), 0);
-    for command in commands {
-        let size = command.to_bytes().len();
-        bytes += size;
-        match all.last_mut() {
-            Some(last) if last.len() < COMMANDS_MAX && bytes <= BATCH_BYTES_MAX => {
-                last.push(command.clone());
+    let fits = |count: usize, bytes: usize| count <= COMMANDS_MAX && bytes <= BATCH_BYTES_MAX;
+    let mut all = Vec::new();
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for set in commands.chunk_by(|_, next| !creates_principal(next)) {
+        let sizes: Vec<_> = set.iter().map(|command| command.to_bytes().len()).collect();
+        let mut must_split = !fits(batch.len() + set.len(), bytes + sizes.iter().sum::<usize>());
+        for (command, size) in set.iter().zip(sizes) {
+            if !batch.is_empty() && (must_split || !fits(batch.len() + 1, bytes + size)) {
+                all.push(core::mem::take(&mut batch));
+                bytes = 0;
             }
-            _ => {
-                all.push(vec![command.clone()]);
-                bytes = size;
-            }
+            must_split = false;
+            batch.push(command.clone());
+            bytes += size;
         }
+    }
+    if !batch.is_empty() {
+        all.push(batch);
     }
     all
 }
@@ -217,4 +233,32 @@ pub(crate) async fn root_password(cluster: &Cluster, password: &str) -> Result<(
         Command::ChangeSignIn(ChangeSignIn { user: String::new(), change }),
     );
     propose(cluster, group, operator.as_u64(), &[command]).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_model::{
+        EntityKind,
+        command::{Attach, CreateRole},
+    };
+
+    use super::*;
+
+    /// Returns the sizes of the batches for roles with these numbers of policies.
+    fn batch_sizes(policy_counts: &[usize]) -> Vec<usize> {
+        let attach = Attach::new(EntityKind::Role, "app".to_owned(), "reads".to_owned(), true);
+        let mut commands = Vec::new();
+        for count in policy_counts {
+            commands.push(system_envelope(1, Command::CreateRole(CreateRole::default())));
+            commands.extend(vec![system_envelope(1, Command::Attach(attach.clone())); *count]);
+        }
+        batches(&commands).iter().map(Vec::len).collect()
+    }
+
+    #[test]
+    fn a_principal_is_split_only_if_no_batch_can_contain_it() {
+        assert_eq!(batch_sizes(&[49, 49, 49]), [100, 50]);
+        assert_eq!(batch_sizes(&[9, COMMANDS_MAX + 1]), [10, COMMANDS_MAX, 2]);
+        assert_eq!(batch_sizes(&[]).len(), 0);
+    }
 }

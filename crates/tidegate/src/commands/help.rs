@@ -44,6 +44,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "group",
             "role",
             "key",
+            "changes",
             "sign-in",
             "hardware-token",
             "instance",

@@ -7,10 +7,10 @@ use std::fs::{self, File};
 
 use futures::future::LocalBoxFuture;
 use rand::distr::{Alphanumeric, SampleString};
-use tidegate_client::{Client, Retries};
+use serde_json::json;
+use tidegate_client::{ChangeSet, Client, Retries};
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
-    compliance::v1::UpdateUserStatusRequest,
     iam::v1 as pb,
 };
 
@@ -23,6 +23,7 @@ use crate::{
 };
 
 const PASSWORD_CHARS: usize = 24;
+const NO_KEY: &str = "the response contains no access key";
 /// After a restart, the node's view can lack writes that are already in its log.
 pub(super) const STRONG: Option<Consistency> = Some(Consistency { mode: Some(Mode::Strong(true)) });
 
@@ -62,11 +63,11 @@ impl Standalone {
         Ok(profile::connect_with_retries(&profile, "", retries).await?)
     }
 
-    fn save_profile(&self, name: &str, key: Option<pb::CreatedAccessKey>) -> Result<(), BoxError> {
-        let key = key.ok_or("the response contains no access key")?;
+    fn save_profile(&self, name: &str, key: (String, String)) -> Result<(), BoxError> {
+        let (access_key_id, secret_access_key) = key;
         let profile = Profile {
-            access_key_id: key.access_key.unwrap_or_default().access_key_id,
-            secret_access_key: key.secret_access_key,
+            access_key_id,
+            secret_access_key,
             ca: Some("n1/ca.pem".into()),
             endpoints: self.endpoints()?,
             ..Profile::default()
@@ -91,42 +92,45 @@ impl Standalone {
     }
 }
 
+/// Creates the gateway's user with its policy and key. Returns the key's ID and secret.
 async fn create_gateway_user(
     operator: &Client,
     policy: &str,
-) -> Result<Option<pb::CreatedAccessKey>, BoxError> {
-    let name = || GATEWAY_USER.to_owned();
-    let user = pb::CreateUserRequest { user_name: name(), ..Default::default() };
-    if let Err(error) = operator.send(&user).await
-        && error.kind() != ErrorReason::EntityAlreadyExists
-    {
-        return Err(error.into());
-    }
-    let user_type = "service".to_owned();
-    let status = UpdateUserStatusRequest { user_name: name(), user_type, ..Default::default() };
-    operator.send(&status).await?;
-    let policy = pb::PutUserPolicyRequest {
-        user_name: name(),
-        policy_name: "Gateway".to_owned(),
-        policy_document: policy.to_owned(),
-        ..Default::default()
+) -> Result<(String, String), BoxError> {
+    let user = json!({ "UserName": GATEWAY_USER });
+    let apply = async |mut set: ChangeSet| {
+        let inline =
+            json!({ "UserName": GATEWAY_USER, "PolicyName": "Gateway", "PolicyDocument": policy });
+        set.step("UpdateUserStatus", json!({ "userName": GATEWAY_USER, "userType": "service" }))
+            .step("PutUserPolicy", inline)
+            .step("CreateAccessKey", user.clone());
+        operator.apply_change_set(&set).await
     };
-    operator.send(&policy).await?;
-    let list =
-        pb::ListAccessKeysRequest { user_name: name(), consistency: STRONG, ..Default::default() };
-    for pb::AccessKey { access_key_id, .. } in operator.send(&list).await?.access_keys {
-        let lost =
-            pb::DeleteAccessKeyRequest { user_name: name(), access_key_id, ..Default::default() };
-        operator.send(&lost).await?;
-    }
-    let key = pb::CreateAccessKeyRequest { user_name: name(), ..Default::default() };
-    Ok(operator.send(&key).await?.access_key)
+    let mut creation = ChangeSet::new();
+    creation.step("CreateUser", user.clone());
+    let applied = match apply(creation).await {
+        Err(error) if error.kind() == ErrorReason::EntityAlreadyExists => {
+            apply(delete_lost_keys(operator).await?).await?
+        }
+        result => result?,
+    };
+    Ok(applied.outputs.last().and_then(profile::created_key).ok_or(NO_KEY)?)
 }
 
-async fn create_account(
-    operator: &Client,
-    email: String,
-) -> Result<Option<pb::CreatedAccessKey>, BoxError> {
+/// Returns the steps that delete the keys whose secrets an interrupted attempt did not save.
+async fn delete_lost_keys(operator: &Client) -> Result<ChangeSet, BoxError> {
+    let user_name = GATEWAY_USER.to_owned();
+    let list = pb::ListAccessKeysRequest { user_name, consistency: STRONG, ..Default::default() };
+    let mut set = ChangeSet::new();
+    for key in operator.send(&list).await?.access_keys {
+        let lost = json!({ "UserName": GATEWAY_USER, "AccessKeyId": key.access_key_id });
+        set.step("DeleteAccessKey", lost);
+    }
+    Ok(set)
+}
+
+/// Creates the storage account. Returns the ID and secret of its root user's key.
+async fn create_account(operator: &Client, email: String) -> Result<(String, String), BoxError> {
     let list = pb::ListAccountsRequest { consistency: STRONG, ..Default::default() };
     let accounts = operator.send(&list).await?.accounts;
     if let Some(account) = accounts.into_iter().find(|account| account.email == email) {
@@ -136,5 +140,6 @@ async fn create_account(
     }
     let name = "storage".to_owned();
     let account = pb::CreateAccountRequest { name, email, ..Default::default() };
-    Ok(operator.send(&account).await?.root_access_key)
+    let key = operator.send(&account).await?.root_access_key.ok_or(NO_KEY)?;
+    Ok((key.access_key.unwrap_or_default().access_key_id, key.secret_access_key))
 }

@@ -7,6 +7,7 @@
 //! the entities that it has created.
 
 mod read;
+mod requests;
 mod role_aliases;
 mod write;
 

@@ -20,11 +20,13 @@ use tidegate_model::{
 };
 use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as registry};
 
-use super::{Account, Content, DevAccounts, Entity, Entry, Item, Omission, Place};
+use super::{
+    Account, Content, DevAccounts, Entity, Entry, Item, Omission, Place,
+    requests::{self, change},
+};
 use crate::{
     buckets::rejection,
     config::s3_arn,
-    import::requests::{self, change},
     mock::instance_profiles,
     nodes::{Nodes, STRONG},
 };

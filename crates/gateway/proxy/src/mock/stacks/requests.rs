@@ -1,4 +1,6 @@
-//! Creates the IAM items of an import through the public API, for both stores and stacks.
+//! Creates the IAM items of a stack through the public API.
+//!
+//! Each item is a write of its own: one that is rejected is reported, and the others are copied.
 
 use futures::future::BoxFuture;
 use tidegate_client::{CallError, Operation};
@@ -12,28 +14,28 @@ use tidegate_proto::iam::v1 as iam;
 use crate::nodes::Nodes;
 
 /// A write that is sent when it is awaited. It yields its consistency token.
-pub(crate) type PendingWrite<'a> = BoxFuture<'a, Result<Option<String>, CallError>>;
+pub(super) type PendingWrite<'a> = BoxFuture<'a, Result<Option<String>, CallError>>;
 
-pub(crate) fn send<O: Operation + 'static>(nodes: &Nodes, request: O) -> PendingWrite<'_> {
+pub(super) fn send<O: Operation + 'static>(nodes: &Nodes, request: O) -> PendingWrite<'_> {
     Box::pin(async move { Ok(O::token(&nodes.write(request).await?).map(str::to_owned)) })
 }
 
 /// Returns a [`PendingWrite`] for the IAM request with these fields.
 macro_rules! change {
     ($nodes:expr, $request:ident { $($field:ident: $value:expr),* }) => {
-        $crate::import::requests::send(
+        $crate::mock::stacks::requests::send(
             $nodes,
             tidegate_proto::iam::v1::$request { $($field: $value.clone(),)* ..Default::default() },
         )
     };
 }
-pub(crate) use change;
+pub(super) use change;
 
 fn tags(content: &Content) -> Vec<iam::Tag> {
     content.tags.iter().cloned().map(|(key, value)| iam::Tag { key, value }).collect()
 }
 
-pub(super) fn create_policy(arn: &str, content: &Content) -> iam::CreatePolicyRequest {
+fn create_policy(arn: &str, content: &Content) -> iam::CreatePolicyRequest {
     let (path, name) = content.policy_path_and_name(arn);
     iam::CreatePolicyRequest {
         policy_name: name.to_owned(),
@@ -45,7 +47,7 @@ pub(super) fn create_policy(arn: &str, content: &Content) -> iam::CreatePolicyRe
 }
 
 /// Returns the write that creates an item, if IAM's gRPC API has one.
-pub(crate) fn create<'a>(
+pub(super) fn create<'a>(
     nodes: &'a Nodes,
     item: &Item,
     content: &Content,
@@ -76,17 +78,11 @@ pub(crate) fn create<'a>(
             };
             send(nodes, request)
         }
-        Item::Entity(Group(name)) => {
-            change!(nodes, CreateGroupRequest { group_name: name, path: path })
-        }
         Item::Attachment(User(name), arn) => {
             change!(nodes, AttachUserPolicyRequest { user_name: name, policy_arn: arn })
         }
         Item::Attachment(Role(name), arn) => {
             change!(nodes, AttachRolePolicyRequest { role_name: name, policy_arn: arn })
-        }
-        Item::Attachment(Group(name), arn) => {
-            change!(nodes, AttachGroupPolicyRequest { group_name: name, policy_arn: arn })
         }
         Item::Inline(User(name), policy) => change!(
             nodes,
@@ -96,14 +92,12 @@ pub(crate) fn create<'a>(
             nodes,
             PutRolePolicyRequest { role_name: name, policy_name: policy, policy_document: text }
         ),
-        Item::Inline(Group(name), policy) => change!(
-            nodes,
-            PutGroupPolicyRequest { group_name: name, policy_name: policy, policy_document: text }
-        ),
-        Item::Member { user, group } => {
-            change!(nodes, AddUserToGroupRequest { user_name: user, group_name: group })
-        }
-        Item::InstanceProfile(_)
+        // Groups are never copied from stacks.
+        Item::Entity(Group(_))
+        | Item::Attachment(Group(_), _)
+        | Item::Inline(Group(_), _)
+        | Item::Member { .. }
+        | Item::InstanceProfile(_)
         | Item::ProfileRole { .. }
         | Item::Bucket(_)
         | Item::ResourcePolicy(_)
