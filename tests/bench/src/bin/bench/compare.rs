@@ -69,6 +69,8 @@ enum Section {
     Regions,
     /// Durable writes, compared with etcd and Vault
     Writes,
+    /// Change sets of 100 steps, compared with etcd's single puts and transactions
+    Sets,
     /// CPU time and staleness of an idle cluster, compared with etcd
     Idle,
     /// Memory, startup time and decision latency with many users
@@ -122,6 +124,7 @@ async fn run_section(
         Section::Gateway => (gateway::run(&run).await?, None),
         Section::Regions => (gateway::regions::run(&run).await?, None),
         Section::Writes => (writes::run(&run).await?, None),
+        Section::Sets => (writes::run_sets(&run).await?, None),
         Section::Idle => (idle::run(&run).await?, None),
         Section::Scale => {
             let fill_time = Duration::from_secs(args.fill_seconds);

@@ -22,6 +22,20 @@ pub(super) struct Put {
     pub(super) value: Vec<u8>,
 }
 
+/// `etcdserverpb.RequestOp`, for a put.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Operation {
+    #[prost(message, optional, tag = "2")]
+    put: Option<Put>,
+}
+
+/// `etcdserverpb.TxnRequest`, without conditions.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Transaction {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<Operation>,
+}
+
 /// The required fields of `etcdserverpb.ResponseHeader`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Header {
@@ -29,7 +43,7 @@ struct Header {
     member: u64,
 }
 
-/// The required fields of `etcdserverpb.PutResponse` and `StatusResponse`.
+/// The required fields of `etcdserverpb.PutResponse`, `TxnResponse` and `StatusResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct EtcdResponse {
     #[prost(message, optional, tag = "1")]
@@ -53,6 +67,14 @@ pub(super) async fn put(channel: Channel, message: Put) -> Result<(), BoxError> 
     let response: EtcdResponse =
         unary(channel, "/etcdserverpb.KV/Put", Request::new(message)).await?;
     response.header.map(drop).ok_or_else(|| "the put response has no header".into())
+}
+
+/// Puts values for distinct keys in one transaction.
+pub(super) async fn put_all(channel: Channel, puts: Vec<Put>) -> Result<(), BoxError> {
+    let success = puts.into_iter().map(|put| Operation { put: Some(put) }).collect();
+    let response: EtcdResponse =
+        unary(channel, "/etcdserverpb.KV/Txn", Request::new(Transaction { success })).await?;
+    response.header.map(drop).ok_or_else(|| "the transaction's response has no header".into())
 }
 
 impl Etcd {

@@ -1,4 +1,5 @@
-//! Compares durable writes on three nodes each of Tidegate, etcd and Vault.
+//! Compares durable writes on three nodes each of Tidegate, etcd and Vault, and change sets with
+//! etcd's puts and transactions.
 //!
 //! All systems use the same file system and values of the same size, and all clients are connected
 //! to the leader.
@@ -11,15 +12,16 @@ use std::{
     time::Duration,
 };
 
+use serde_json::json;
 use tidegate_bench::{BoxError, Cluster, status};
-use tidegate_client::Client;
+use tidegate_client::{ChangeSet, Client};
 use tonic::transport::Channel;
 
 use super::{
     Run,
-    accounts::{Account, fill, put_policy, start_cluster, write},
+    accounts::{Account, POLICY_NAME, fill, put_policy, start_cluster, write},
     engine::for_task,
-    etcd::{Etcd, Put, put},
+    etcd::{Etcd, Put, put, put_all},
     vault::{self, Vault},
     workload::user_name,
 };
@@ -31,6 +33,10 @@ use crate::{
 const NODES: [u64; 3] = [1, 2, 3];
 /// Numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
+/// Number of writes in a change set or a transaction.
+const SET_STEPS: u32 = 100;
+/// Numbers of concurrent clients that send those, one for each of [`CLIENTS`].
+const SET_CLIENTS: [usize; 3] = [1, 4, 16];
 /// Number of distinct users (Tidegate), keys (etcd) or policies (Vault) written.
 const ENTITIES: usize = 256;
 /// Size of each value.
@@ -58,9 +64,37 @@ enum Leader {
     Vault(vault::Connection),
 }
 
+/// Number of writes so far, which selects the key and value of the next.
+static WRITES: AtomicUsize = AtomicUsize::new(0);
+
 impl Leader {
+    /// Makes `count` writes to distinct keys in one request.
+    async fn write_set(self, count: usize) -> Result<(), BoxError> {
+        let first = WRITES.fetch_add(count, Ordering::Relaxed);
+        let numbers = first..first + count;
+        let writes: Vec<_> =
+            numbers.map(|n| (user_name(n % ENTITIES), document(n as u64))).collect();
+        match self {
+            Self::Tidegate(client) => {
+                let mut set = ChangeSet::new();
+                for (user, text) in writes {
+                    let parameters = json!({
+                        "UserName": user, "PolicyName": POLICY_NAME, "PolicyDocument": text,
+                    });
+                    set.step("PutUserPolicy", parameters);
+                }
+                write(&client, set.into_request()).await.map(drop)
+            }
+            Self::Etcd(channel) => {
+                let to_put =
+                    |(key, value): (String, String)| Put { key: key.into(), value: value.into() };
+                put_all(channel, writes.into_iter().map(to_put).collect()).await
+            }
+            Self::Vault(_) => Err("Vault has no transactions".into()),
+        }
+    }
+
     async fn write(self) -> Result<(), BoxError> {
-        static WRITES: AtomicUsize = AtomicUsize::new(0);
         let n = WRITES.fetch_add(1, Ordering::Relaxed);
         let key = user_name(n % ENTITIES);
         match self {
@@ -129,12 +163,42 @@ impl System<'_> {
     }
 }
 
-async fn measure(leader: &[Leader], clients: usize, time: Duration) -> Result<Round, BoxError> {
-    load(clients, time, 1, |task| {
+/// The requests that one system receives.
+#[derive(Clone, Copy)]
+struct Load<'a> {
+    system: System<'a>,
+    clients: usize,
+    /// Number of writes in each request.
+    steps: u32,
+}
+
+impl<'a> Load<'a> {
+    fn single(system: System<'a>, clients: usize) -> Self {
+        Self { system, clients, steps: 1 }
+    }
+
+    fn sets(system: System<'a>, clients: usize) -> Self {
+        Self { system, clients, steps: SET_STEPS }
+    }
+
+    fn name(self) -> String {
+        match self.steps {
+            1 => self.system.name().to_owned(),
+            steps => format!("{}, {steps} at once", self.system.name()),
+        }
+    }
+}
+
+async fn measure(leader: &[Leader], offered: Load<'_>, time: Duration) -> Result<Round, BoxError> {
+    let steps = usize::try_from(offered.steps)?;
+    load(offered.clients, time, offered.steps, |task| {
         let leader = for_task(leader, task).ok();
         move || {
             let leader = leader.clone();
-            async move { leader.ok_or("no connection")?.write().await }
+            async move {
+                let leader = leader.ok_or("no connection")?;
+                if steps == 1 { leader.write().await } else { leader.write_set(steps).await }
+            }
         }
     })
     .await
@@ -154,34 +218,31 @@ async fn syncs_per_write(system: System<'_>, time: Duration, dir: &Path) -> Resu
     }
     let syncs = || fs::read_to_string(&trace).map(|text| text.matches("sync(").count());
     let before = syncs()?;
-    let round = measure(&leader, 1, time).await?;
+    let round = measure(&leader, Load::single(system, 1), time).await?;
     Ok((syncs()? - before) as f64 / round.items)
 }
 
 /// Measures the systems in alternating rounds, and returns a row for each. Tidegate is the first.
-async fn compare(
-    run: &Run<'_>,
-    systems: [System<'_>; 3],
-    clients: usize,
-) -> Result<Vec<String>, BoxError> {
+async fn compare(run: &Run<'_>, loads: [Load<'_>; 3]) -> Result<Vec<String>, BoxError> {
     let mut results: [Vec<Round>; 3] = Default::default();
     for _ in 0..run.rounds {
-        for (system, rounds) in systems.into_iter().zip(&mut results) {
-            let round = measure(&system.connect().await?, clients, run.time).await;
-            rounds.push(round.map_err(|error| format!("{}: {error}", system.name()))?);
+        for (offered, rounds) in loads.into_iter().zip(&mut results) {
+            let round = measure(&offered.system.connect().await?, offered, run.time).await;
+            rounds.push(round.map_err(|error| format!("{}: {error}", offered.name()))?);
             // Let the system finish its background work before the next one is measured.
             tokio::time::sleep(run.time / 2).await;
         }
     }
     let [ours, ..] = &results;
-    let rows = systems.into_iter().zip(&results).map(|(system, rounds)| {
+    let rows = loads.into_iter().zip(&results).map(|(offered, rounds)| {
         let rate = median_and_range(rounds.iter().map(|round| round.rate), 0);
-        let ratio = if matches!(system, System::Tidegate(..)) {
+        let ratio = if matches!(offered.system, System::Tidegate(..)) {
             String::new()
         } else {
             median_and_range(ours.iter().zip(rounds).map(|(a, b)| a.rate / b.rate), 2)
         };
-        format!("| {clients} | {} | {rate} | {ratio} | {} |", system.name(), latency(rounds))
+        let (clients, name) = (offered.clients, offered.name());
+        format!("| {clients} | {name} | {rate} | {ratio} | {} |", latency(rounds))
     });
     Ok(rows.collect())
 }
@@ -199,7 +260,7 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
 
     let mut rows = Vec::new();
     for clients in CLIENTS {
-        rows.extend(compare(run, systems, clients).await?);
+        rows.extend(compare(run, systems.map(|system| Load::single(system, clients))).await?);
     }
     let mut syncs = Vec::new();
     for system in systems {
@@ -219,5 +280,29 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
          etcd {etcd_version}, Vault {vault_version}.\n",
         rows.join("\n"),
         syncs.join(", "),
+    ))
+}
+
+/// Measures change sets beside etcd's single puts and transactions, and returns the results.
+pub(super) async fn run_sets(run: &Run<'_>) -> Result<String, BoxError> {
+    let etcd_version = version("etcd", "--version")?;
+    let cluster = start_cluster(run, &NODES)?;
+    let etcd = Etcd::start(run.dir, NODES.len())?;
+    let (accounts, _) = fill(&cluster.client(1).await?, ENTITIES, Duration::MAX).await?;
+    let account = accounts.first().ok_or("no account")?;
+
+    let mut rows = Vec::new();
+    for (clients, set_clients) in CLIENTS.into_iter().zip(SET_CLIENTS) {
+        let loads = [
+            Load::sets(System::Tidegate(&cluster, account), set_clients),
+            Load::single(System::Etcd(&etcd), clients),
+            Load::sets(System::Etcd(&etcd), set_clients),
+        ];
+        rows.extend(compare(run, loads).await?);
+    }
+    Ok(format!(
+        "| clients | system | steps/s | Tidegate's rate relative to it | p50 / p99 of a request |\n\
+         |---|---|---|---|---|\n{}\n\netcd {etcd_version}.\n",
+        rows.join("\n"),
     ))
 }
