@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"tidegate.dev/go/tidegate/proto/commonv1"
 	"tidegate.dev/go/tidegate/proto/decisionv1"
 )
@@ -87,14 +89,17 @@ type Result struct {
 	Err      error
 }
 
-func toMetadata(message *commonv1.ConsistencyMetadata) Metadata {
-	staleness := UnknownStaleness
-	if bound := message.GetStalenessBound(); bound != nil {
-		staleness = bound.AsDuration()
+func toStaleness(bound *durationpb.Duration) time.Duration {
+	if bound == nil {
+		return UnknownStaleness
 	}
+	return bound.AsDuration()
+}
+
+func toMetadata(message *commonv1.ConsistencyMetadata) Metadata {
 	return Metadata{
 		Token:      message.GetToken(),
-		Staleness:  staleness,
+		Staleness:  toStaleness(message.GetStalenessBound()),
 		Node:       message.GetNode(),
 		Region:     message.GetRegion(),
 		DecisionID: message.GetDecisionId(),

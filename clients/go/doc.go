@@ -9,4 +9,6 @@
 //
 // Reads are monotonic, also across failover. To read your own writes, add [Client.ObserveWrites] to
 // the AWS SDK clients that make them.
+//
+// [Client.ApplyChangeSet] applies several writes atomically, and [Client.Watch] reports changes.
 package tidegate

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 )
 
 // Reason is the machine-readable cause of an [*Error]. Test for one with errors.Is:
@@ -18,22 +19,25 @@ func (r Reason) Error() string { return string(r) }
 const (
 	// ReasonAccessDenied means that the client's credentials are not allowed to make the request.
 	// It is not a decision about the principal; see [ErrDenied].
-	ReasonAccessDenied         Reason = "ACCESS_DENIED"
-	ReasonAccountNotFound      Reason = "ACCOUNT_NOT_FOUND"
-	ReasonExpiredToken         Reason = "EXPIRED_TOKEN"
-	ReasonInternal             Reason = "INTERNAL"
-	ReasonInvalidClientTokenID Reason = "INVALID_CLIENT_TOKEN_ID"
-	ReasonInvalidToken         Reason = "INVALID_TOKEN"
-	ReasonNoSuchEntity         Reason = "NO_SUCH_ENTITY"
-	ReasonNotYetPropagated     Reason = "NOT_YET_PROPAGATED"
-	ReasonOverloaded           Reason = "OVERLOADED"
-	ReasonPositionDropped      Reason = "POSITION_DROPPED"
-	ReasonRequestTimeTooSkewed Reason = "REQUEST_TIME_TOO_SKEWED"
-	ReasonSessionRevoked       Reason = "SESSION_REVOKED"
-	ReasonTooLarge             Reason = "TOO_LARGE"
-	ReasonTooStale             Reason = "TOO_STALE"
-	ReasonUnsupportedPolicy    Reason = "UNSUPPORTED_POLICY"
-	ReasonValidationError      Reason = "VALIDATION_ERROR"
+	ReasonAccessDenied           Reason = "ACCESS_DENIED"
+	ReasonAccountNotFound        Reason = "ACCOUNT_NOT_FOUND"
+	ReasonConcurrentModification Reason = "CONCURRENT_MODIFICATION"
+	ReasonEntityAlreadyExists    Reason = "ENTITY_ALREADY_EXISTS"
+	ReasonExpiredToken           Reason = "EXPIRED_TOKEN"
+	ReasonInternal               Reason = "INTERNAL"
+	ReasonInvalidClientTokenID   Reason = "INVALID_CLIENT_TOKEN_ID"
+	ReasonInvalidToken           Reason = "INVALID_TOKEN"
+	ReasonNoSuchEntity           Reason = "NO_SUCH_ENTITY"
+	ReasonNotYetPropagated       Reason = "NOT_YET_PROPAGATED"
+	ReasonOverloaded             Reason = "OVERLOADED"
+	ReasonPositionDropped        Reason = "POSITION_DROPPED"
+	ReasonRequestTimeTooSkewed   Reason = "REQUEST_TIME_TOO_SKEWED"
+	ReasonSessionRevoked         Reason = "SESSION_REVOKED"
+	ReasonTooLarge               Reason = "TOO_LARGE"
+	ReasonTooStale               Reason = "TOO_STALE"
+	ReasonUnknownOutcome         Reason = "UNKNOWN_OUTCOME"
+	ReasonUnsupportedPolicy      Reason = "UNSUPPORTED_POLICY"
+	ReasonValidationError        Reason = "VALIDATION_ERROR"
 )
 
 // Reasons that originate in the client.
@@ -46,14 +50,31 @@ const (
 	ReasonUnavailable      Reason = "UNAVAILABLE"
 )
 
-// Error is a failure to obtain a decision. It is neither an allow nor a deny.
+// Error is a failure to obtain a result. It is neither an allow nor a deny.
 type Error struct {
 	Reason  Reason
 	Message string
 	// Retryable reports whether the same call may succeed later.
 	Retryable bool
+	// OutcomeUnknown reports whether a change set may have been applied despite the error.
+	OutcomeUnknown bool
+	// RequestID is the ID with which that change set can be retried safely.
+	RequestID string
 
-	cause error
+	metadata map[string]string
+	cause    error
+}
+
+// Step returns the index of the step for which a change set was rejected, if there is one.
+func (e *Error) Step() (int, bool) { return e.index("step") }
+
+// Precondition returns the index of the precondition for which a change set was rejected, if there
+// is one.
+func (e *Error) Precondition() (int, bool) { return e.index("precondition") }
+
+func (e *Error) index(key string) (int, bool) {
+	index, err := strconv.Atoi(e.metadata[key])
+	return index, err == nil
 }
 
 // Error returns the message and the reason.

@@ -31,7 +31,12 @@ type operation func(context.Context, attempt) *Error
 // retry runs an operation on one node after another, until it succeeds, fails permanently or runs
 // out of time.
 func (c *Client) retry(ctx context.Context, run operation) *Error {
-	ctx, cancel := c.withDeadline(ctx)
+	return c.retryWithin(ctx, c.attemptTimeout, run)
+}
+
+// retryWithin is retry with the given timeout for the first attempt.
+func (c *Client) retryWithin(ctx context.Context, timeout time.Duration, run operation) *Error {
+	ctx, cancel := withDefaultTimeout(ctx, c.timeout)
 	defer cancel()
 	select {
 	case c.slots <- struct{}{}:
@@ -41,7 +46,7 @@ func (c *Client) retry(ctx context.Context, run operation) *Error {
 	}
 
 	var last *Error
-	index, timeout, tokenRetries := int(c.current.Load()), c.attemptTimeout, 0
+	index, tokenRetries := int(c.current.Load()), 0
 	for failures := 0; ; {
 		if c.tasks.ctx.Err() != nil {
 			return closedError()
@@ -82,33 +87,51 @@ func (c *Client) retry(ctx context.Context, run operation) *Error {
 	}
 }
 
-func (c *Client) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+func withDefaultTimeout(
+	ctx context.Context, timeout time.Duration,
+) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, c.timeout)
+	return context.WithTimeout(ctx, timeout)
 }
 
-// try makes one attempt, and repairs whichever client state made it fail.
-func (c *Client) try(ctx context.Context, n *node, timeout time.Duration, run operation) *Error {
+// newAttempt loads the current credentials.
+func (c *Client) newAttempt(ctx context.Context, n *node) (attempt, *Error) {
 	a := attempt{node: n}
 	if c.credentials != nil {
 		var cause error
 		if a.credentials, cause = c.credentials.Retrieve(ctx); cause != nil {
 			message := fmt.Sprintf("failed to load AWS credentials: %v", cause)
-			return &Error{Reason: ReasonNoCredentials, Message: message, cause: cause}
+			return a, &Error{Reason: ReasonNoCredentials, Message: message, cause: cause}
 		}
+	}
+	return a, nil
+}
+
+// try makes one attempt.
+func (c *Client) try(ctx context.Context, n *node, timeout time.Duration, run operation) *Error {
+	a, err := c.newAttempt(ctx, n)
+	if err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := run(ctx, a)
-	switch {
-	case err == nil:
-	case ctx.Err() != nil:
+	if err = run(ctx, a); err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
 		if ctx.Err() == context.DeadlineExceeded {
 			n.probe()
 		}
 		return contextError(ctx.Err(), nil)
+	}
+	return c.repair(ctx, a, err)
+}
+
+// repair replaces the credentials or tokens that made an attempt fail.
+func (c *Client) repair(ctx context.Context, a attempt, err *Error) *Error {
+	switch {
 	case isCredentialError(err) && c.credentials != nil:
 		c.credentials.Invalidate()
 	case isTokenError(err):

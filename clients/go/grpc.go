@@ -25,6 +25,8 @@ const (
 	explainPath         = decisionService + "Explain"
 	planResourcesPath   = decisionService + "PlanResources"
 	propagationPath     = "/tidegate.propagation.v1.PropagationService/WaitForPropagation"
+	applyChangeSetPath  = "/tidegate.change.v1.ChangeService/ApplyChangeSet"
+	watchPath           = "/tidegate.change.v1.ChangeService/Watch"
 	healthCheckPath     = "/grpc.health.v1.Health/Check"
 
 	// prefixBytes is the size of the compression flag and the length that precede each message.
@@ -98,8 +100,9 @@ func (r *responseReader) status() *Error {
 	if decoded, err := url.PathUnescape(message); err == nil {
 		message = decoded
 	}
-	if reason, retryable := parseErrorInfo(trailers.Get("Grpc-Status-Details-Bin")); reason != "" {
-		return &Error{Reason: reason, Message: message, Retryable: retryable}
+	if reason, metadata := parseErrorInfo(trailers.Get("Grpc-Status-Details-Bin")); reason != "" {
+		retryable := metadata["retryable"] == "true"
+		return &Error{Reason: reason, Message: message, Retryable: retryable, metadata: metadata}
 	}
 	switch code := trailers.Get("Grpc-Status"); code {
 	case "", "0":
@@ -114,10 +117,10 @@ func (r *responseReader) status() *Error {
 }
 
 // parseErrorInfo reads the google.rpc.ErrorInfo in a base64-encoded google.rpc.Status.
-func parseErrorInfo(encoded string) (reason Reason, retryable bool) {
+func parseErrorInfo(encoded string) (Reason, map[string]string) {
 	status, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	if err != nil {
-		return "", false
+		return "", nil
 	}
 	for _, field := range parseFields(status)[3] {
 		detail := parseFields(field.bytes)
@@ -125,12 +128,12 @@ func parseErrorInfo(encoded string) (reason Reason, retryable bool) {
 			continue
 		}
 		info := parseFields(detail.get(2).bytes)
+		metadata := make(map[string]string)
 		for _, field := range info[3] {
-			if entry := parseFields(field.bytes); string(entry.get(1).bytes) == "retryable" {
-				retryable = string(entry.get(2).bytes) == "true"
-			}
+			entry := parseFields(field.bytes)
+			metadata[string(entry.get(1).bytes)] = string(entry.get(2).bytes)
 		}
-		return Reason(info.get(1).bytes), retryable
+		return Reason(info.get(1).bytes), metadata
 	}
-	return "", false
+	return "", nil
 }

@@ -19,7 +19,7 @@ func (c *Client) WaitForPropagation(ctx context.Context, token string) error {
 	if len(tokens) == 0 {
 		return newError(ReasonValidationError, "the consistency token is empty")
 	}
-	ctx, cancel := c.withDeadline(ctx)
+	ctx, cancel := withDefaultTimeout(ctx, c.timeout)
 	defer cancel()
 	for _, token := range tokens {
 		if err := c.waitForToken(ctx, token); err != nil {

@@ -1,6 +1,7 @@
 """Runs the shared cases: see ../testdata/README.md. With `--async`, it uses `AsyncClient`."""
 
 import asyncio
+import dataclasses
 import inspect
 import json
 import os
@@ -15,6 +16,7 @@ from botocore.credentials import Credentials
 import tidegate
 
 IS_ASYNC = "--async" in sys.argv
+ERROR_FIELDS = ("reason", "retryable", "message", "step", "precondition", "outcome_unknown")
 
 
 async def resolve(value):
@@ -37,8 +39,8 @@ def encode(result) -> dict:
     match result:
         case tidegate.Failure(error):
             return encode(error)
-        case tidegate.TidegateError(reason=reason, retryable=retryable, message=message):
-            return {"error": {"reason": reason, "retryable": retryable, "message": message}}
+        case tidegate.TidegateError():
+            return {"error": {name: getattr(result, name) for name in ERROR_FIELDS}}
         case tidegate.AccessDenied(decision=decision):
             return {"denied": encode(decision)}
         case BaseException():
@@ -53,7 +55,7 @@ def encode(result) -> dict:
 
 
 class Driver:
-    client = iam = None
+    client = iam = feed = None
 
     async def open(self, endpoints=None, credentials=None):
         if self.client:
@@ -112,6 +114,27 @@ class Driver:
             iam = botocore.session.Session().create_client("iam", endpoint_url=url)
             self.iam = self.client.track(iam)
         self.iam.put_user_policy(UserName=user, PolicyName=name, PolicyDocument=document)
+
+    async def apply(self, steps, preconditions=(), **options):
+        steps = [tidegate.Step(**step) for step in steps]
+        required = [tidegate.Precondition(**precondition) for precondition in preconditions]
+        applied = self.client.apply_change_set(steps, preconditions=required, **options)
+        return dataclasses.asdict(await resolve(applied))
+
+    async def watch(self, **options):
+        self.feed = self.client.watch(**options)
+
+    async def next(self):
+        match await anext(self.feed) if IS_ASYNC else next(self.feed):
+            case tidegate.Changes() as changes:
+                return dataclasses.asdict(changes)
+            case tidegate.Checkpoint(token, consistency_token):
+                return {"checkpoint": {"token": token, "consistency_token": consistency_token}}
+            case tidegate.Reset(reason):
+                return {"reset": reason}
+
+    async def close_watch(self):
+        self.feed.close()
 
     async def bench(self, request, count, concurrency):
         request = arguments(request)

@@ -23,6 +23,7 @@ arguments = [
     f"-I{importlib.resources.files('grpc_tools') / '_proto'}",
     f"--descriptor_set_out={output}",
     "--include_imports",
+    "tidegate/change/v1/change.proto",
     "tidegate/decision/v1/decision.proto",
     "tidegate/propagation/v1/propagation.proto",
     "internal.proto",

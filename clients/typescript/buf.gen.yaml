@@ -4,6 +4,7 @@ clean: true
 inputs:
   - directory: ../../proto
     paths:
+      - ../../proto/tidegate/change
       - ../../proto/tidegate/common
       - ../../proto/tidegate/decision
       - ../../proto/tidegate/options

@@ -8,9 +8,11 @@ import type { DescMessage, DescMethodUnary, MessageShape } from "@bufbuild/proto
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 
 import { Agent } from "./agent.js";
+import * as changes from "./changes.js";
 import { Connection } from "./connection.js";
 import { AccessDeniedError, type Reason, TidegateError, invalid } from "./errors.js";
 import { type Attempt, Failover, abortable } from "./failover.js";
+import { ChangeService } from "./generated/tidegate/change/v1/change_pb.js";
 import * as pb from "./generated/tidegate/decision/v1/decision_pb.js";
 import * as propagation from "./generated/tidegate/propagation/v1/propagation_pb.js";
 import { Node } from "./node.js";
@@ -18,6 +20,7 @@ import { type Plan, fromFilter, toPlan } from "./plan.js";
 import { type CredentialSource, Signer } from "./signer.js";
 import { HEADER_TOKENS_MAX, TokenSet } from "./tokens.js";
 import type * as types from "./types.js";
+import { type Watch, type WatchOptions, Watcher } from "./watch.js";
 import * as wire from "./wire.js";
 
 /** The settings of a client. The defaults suit the output of `tidegate env`. */
@@ -63,6 +66,9 @@ const CLIENT_KEYS = [
 ];
 const TIMEOUT_MS = 5_000;
 const WAIT_TIMEOUT_MS = 30_000;
+const WRITE_TIMEOUT_MS = 30_000;
+/** The time that the first node has for a write. It doubles each time it expires. */
+const WRITE_ATTEMPT_MS = 5_000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const PENDING_MAX = 10_000;
 /** Larger checks get a call of their own, because an oversized message would end the stream. */
@@ -72,6 +78,12 @@ const CREDENTIAL_REASONS: readonly Reason[] = [
   "SESSION_REVOKED",
   "INVALID_CLIENT_TOKEN_ID",
   "SIGNATURE_DOES_NOT_MATCH",
+];
+/** Failures after which a write may have taken effect. */
+const AMBIGUOUS_REASONS: readonly Reason[] = [
+  "UNAVAILABLE",
+  "UNKNOWN_OUTCOME",
+  "NOT_YET_PROPAGATED",
 ];
 const CREDENTIAL_RELOAD_MS = 1_000;
 const { authorize, batchAuthorize, explain, planResources } = pb.DecisionService.method;
@@ -144,6 +156,8 @@ export class Client {
   readonly #failover: Failover<Node>;
   readonly #timeoutMs: number;
   readonly #maxPending: number;
+  readonly #usesAgent: boolean;
+  readonly #closed = new AbortController();
   #pending = 0;
   #verifying: Promise<void> | undefined;
   #credentialsReloadedAt = -Infinity;
@@ -152,6 +166,7 @@ export class Client {
     wire.checkKeys("options", options, CLIENT_KEYS);
     const agent = findAgent(options);
     const connections = agent ? [new Connection(agent)] : nodeConnections(options);
+    this.#usesAgent = agent !== undefined;
     this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? TIMEOUT_MS);
     this.#maxPending = positive("maxPending", options.maxPending ?? PENDING_MAX);
     this.#signer = new Signer(options.credentials, options.region);
@@ -295,6 +310,71 @@ export class Client {
   }
 
   /**
+   * Applies up to 1,000 writes to the caller's account in order, all or nothing. Retries take
+   * effect once, and later calls reflect the writes.
+   *
+   * After an error nothing has changed, unless it has `outcomeUnknown`. Its `step` or
+   * `precondition` is the index of the one that was rejected.
+   */
+  async applyChangeSet(
+    steps: readonly changes.Step[],
+    options: changes.ChangeSetOptions = {},
+  ): Promise<changes.AppliedChangeSet> {
+    this.#requireNodes("a change set");
+    const input = changes.toChangeSet(steps, options);
+    const deadline = this.#deadline(options.timeoutMs ?? WRITE_TIMEOUT_MS);
+    let attemptMs = this.#nodes.length > 1 ? WRITE_ATTEMPT_MS : TIMER_MS_MAX;
+    // The attempts that are in progress, or that ended without a definite response.
+    let inDoubt = 0;
+    const attempt = abortable(async (node: Node, canceled) => {
+      const timeout = AbortSignal.timeout(attemptMs);
+      const signal = AbortSignal.any([canceled, timeout]);
+      const method = ChangeService.method.applyChangeSet;
+      inDoubt += 1;
+      try {
+        const response = await node.unary(method, input, this.#headerTokens(), signal);
+        this.#tokens.confirm(response.metadata?.token ?? "");
+        return response;
+      } catch (error) {
+        if (timeout.aborted) attemptMs = Math.min(2 * attemptMs, TIMER_MS_MAX);
+        if (!hasReason(error, AMBIGUOUS_REASONS)) inDoubt -= 1;
+        throw error;
+      }
+    });
+    try {
+      return changes.toApplied(await this.#run(attempt, deadline, false));
+    } catch (error) {
+      if (!(error instanceof TidegateError)) throw error;
+      const { reason, message, retryable, cause, step, precondition } = error;
+      const outcomeUnknown = inDoubt > 0 && !input.dryRun;
+      const details = { cause, step, precondition, outcomeUnknown, requestId: input.requestId };
+      throw new TidegateError(reason, message, retryable, details);
+    }
+  }
+
+  /**
+   * Returns the feed of changes. Once it has an event, it outlasts any outage: it resumes at
+   * another node from the last checkpoint that it returned. Later calls reflect that checkpoint. It
+   * throws if no node would accept it. Requires `tidegate:Watch`.
+   */
+  watch(options: WatchOptions = {}): Watch {
+    this.#requireNodes("a watch");
+    const repair = async (error: TidegateError) => {
+      if (hasReason(error, CREDENTIAL_REASONS)) this.#signer.invalidate();
+      if (!isTokenError(error)) return;
+      await this.#dropInvalidTokens(this.#deadline(undefined)).catch(() => {});
+    };
+    const context = {
+      nodes: this.#nodes,
+      tokens: this.#tokens,
+      timeoutMs: this.#timeoutMs,
+      closed: this.#closed.signal,
+      repair,
+    };
+    return new Watcher(context, options);
+  }
+
+  /**
    * Everything that this client has read or observed, for another client's {@link observe} or for
    * {@link waitForPropagation}. Empty before the first response.
    */
@@ -324,8 +404,14 @@ export class Client {
 
   /** Closes the connections. Calls in progress and later calls reject with `CLOSED`. */
   close(): void {
+    this.#closed.abort(new TidegateError("CLOSED", "the client is closed"));
     this.#failover.close();
     for (const node of this.#nodes) node.close();
+  }
+
+  #requireNodes(feature: string): void {
+    if (!this.#usesAgent) return;
+    throw invalid(`${feature} needs endpoints and AWS credentials; an agent only decides`);
   }
 
   #deadline(timeoutMs: number | undefined): number {

@@ -16,18 +16,38 @@ export type Reason =
   | "UNIMPLEMENTED"
   | "CLOSED";
 
-/** A failure to obtain a decision. It is neither an allow nor a deny. */
+interface Details {
+  readonly cause?: unknown;
+  readonly step?: number | undefined;
+  readonly precondition?: number | undefined;
+  readonly outcomeUnknown?: boolean;
+  readonly requestId?: string;
+}
+
+/** A failure to obtain a result. It is neither an allow nor a deny. */
 export class TidegateError extends Error {
   override readonly name = "TidegateError";
   /** The machine-readable cause. Newer nodes may report reasons that are not listed. */
   readonly reason: Reason;
   /** True if the same call may succeed later. */
   readonly retryable: boolean;
+  /** The index of the step for which a change set was rejected. */
+  readonly step: number | undefined;
+  /** The index of the precondition for which a change set was rejected. */
+  readonly precondition: number | undefined;
+  /** True if a change set may have been applied despite the error. */
+  readonly outcomeUnknown: boolean;
+  /** The ID with which that change set can be retried safely. */
+  readonly requestId: string | undefined;
 
-  constructor(reason: Reason, message: string, retryable = false, options?: { cause?: unknown }) {
-    super(message, options);
+  constructor(reason: Reason, message: string, retryable = false, details: Details = {}) {
+    super(message, details);
     this.reason = reason;
     this.retryable = retryable;
+    this.step = details.step;
+    this.precondition = details.precondition;
+    this.outcomeUnknown = details.outcomeUnknown ?? false;
+    this.requestId = details.requestId;
   }
 }
 
@@ -60,7 +80,11 @@ export function fromRpcError(cause: unknown, endpoint: string): TidegateError {
   for (const detail of details) {
     if (!("type" in detail) || detail.type !== "google.rpc.ErrorInfo") continue;
     const info = decodeErrorInfo(detail.value);
-    if (info) return new TidegateError(info.reason, rawMessage, info.retryable);
+    if (!info) continue;
+    const { reason, metadata } = info;
+    const index = (key: string) => (metadata.has(key) ? Number(metadata.get(key)) : undefined);
+    const indexes = { step: index("step"), precondition: index("precondition") };
+    return new TidegateError(reason, rawMessage, metadata.get("retryable") === "true", indexes);
   }
   const message = `${endpoint}: ${rawMessage}`;
   if (code === Code.OutOfRange) return new TidegateError("TOO_LARGE", message);
@@ -69,19 +93,21 @@ export function fromRpcError(cause: unknown, endpoint: string): TidegateError {
 }
 
 /** Decodes `google.rpc.ErrorInfo`: field 1 is the reason, and field 3 is a map of metadata. */
-function decodeErrorInfo(bytes: Uint8Array): { reason: Reason; retryable: boolean } | undefined {
+function decodeErrorInfo(
+  bytes: Uint8Array,
+): { reason: Reason; metadata: Map<string, string> } | undefined {
   let reason = "";
-  let retryable = false;
+  const metadata = new Map<string, string>();
   try {
     for (const [field, value] of delimitedFields(bytes)) {
       if (field === 1) reason = Buffer.from(value).toString();
       if (field === 3) {
         const entry = [...delimitedFields(value)].map(([, text]) => Buffer.from(text).toString());
-        retryable ||= entry[0] === "retryable" && entry[1] === "true";
+        metadata.set(entry[0] ?? "", entry[1] ?? "");
       }
     }
   } catch {
     return undefined;
   }
-  return reason ? { reason: reason as Reason, retryable } : undefined;
+  return reason ? { reason: reason as Reason, metadata } : undefined;
 }

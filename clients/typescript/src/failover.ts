@@ -1,8 +1,8 @@
 /**
  * Runs a call on the first node that can serve it.
  *
- * All calls are reads, so a slow attempt is not canceled: another one starts on the next node, and
- * the first result wins. A node that fails or is slow is avoided until a probe succeeds.
+ * A slow attempt of a read is not canceled: another one starts on the next node, and the first
+ * result wins. A node that fails or is slow is avoided until a probe succeeds.
  */
 
 import { type Reason, TidegateError } from "./errors.js";
@@ -16,6 +16,7 @@ const PROBE_MS = { min: 1_000, max: 30_000 };
 const TRANSIENT: ReadonlySet<Reason> = new Set([
   ...["UNAVAILABLE", "NOT_READY", "OVERLOADED", "ACCOUNT_FENCED"],
   ...["NO_QUORUM", "TOO_STALE", "NOT_YET_PROPAGATED"],
+  ...["UNKNOWN_OUTCOME", "DISK_FULL"],
 ] as const);
 /** Failures that may be specific to a node. Each node is tried once. */
 const NODE_SPECIFIC: ReadonlySet<Reason> = new Set([

@@ -9,6 +9,7 @@
  * @packageDocumentation
  */
 
+export type { AppliedChangeSet, ChangeSetOptions, Precondition, Step } from "./changes.js";
 export { type AwsSdkClient, Client, type ClientOptions } from "./client.js";
 export { type Column, type ColumnType, type TagColumns, toTags } from "./columns.js";
 export { AccessDeniedError, type Reason, TidegateError } from "./errors.js";
@@ -16,3 +17,12 @@ export type { Comparison, Filter, Plan } from "./plan.js";
 export type { CredentialSource, Credentials } from "./signer.js";
 export { type SqlCondition, type SqlOptions, toSql } from "./sql.js";
 export type * from "./types.js";
+export type {
+  Change,
+  Changes,
+  Checkpoint,
+  Reset,
+  Watch,
+  WatchEvent,
+  WatchOptions,
+} from "./watch.js";

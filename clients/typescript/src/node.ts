@@ -99,6 +99,7 @@ export class Node {
     method: DescMethodStreaming<I, O>,
     input: MessageShape<I>,
     signal: AbortSignal,
+    tokens: readonly string[] = [],
   ): AsyncGenerator<MessageShape<O>> {
     const { transport, name } = this.#connection;
     async function* once() {
@@ -106,7 +107,8 @@ export class Node {
     }
     try {
       const credentials = await this.#credentials();
-      const headers = await this.#headers(method, credentials, [], toBinary(method.input, input));
+      const payload = toBinary(method.input, input);
+      const headers = await this.#headers(method, credentials, tokens, payload);
       signal.throwIfAborted();
       yield* (await transport.stream(method, signal, undefined, headers, once())).message;
     } catch (error) {

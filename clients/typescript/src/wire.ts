@@ -24,7 +24,7 @@ const EFFECTS = new Map<pb.Effect, types.Decision["effect"]>([
 ]);
 
 /** Rejects a `Map`, a promise and the like, which would otherwise look like an empty object. */
-function plain<T extends object>(name: string, value: T | undefined): T {
+export function plain<T extends object>(name: string, value: T | undefined): T {
   const prototype: unknown = typeof value === "object" && value && Object.getPrototypeOf(value);
   const isRoot = prototype && Object.getPrototypeOf(prototype) === null;
   if (!value || !(prototype === null || isRoot)) throw invalid(`${name} must be a plain object`);

@@ -38,7 +38,9 @@ function toArguments(request, command = request) {
 
 function fromError(error) {
   if (!(error instanceof TidegateError)) throw error;
-  return { error: { reason: error.reason, retryable: error.retryable, message: error.message } };
+  const { reason, retryable, message, step = null, precondition = null } = error;
+  const outcome_unknown = error.outcomeUnknown;
+  return { error: { reason, retryable, message, step, precondition, outcome_unknown } };
 }
 
 function fromDecision(decision) {
@@ -52,7 +54,16 @@ function fromDecision(decision) {
   };
 }
 
+function fromEvent(event) {
+  if (event.type === "reset") return { reset: event.reason };
+  if (event.type === "checkpoint") {
+    return { checkpoint: { token: event.token, consistency_token: event.consistencyToken } };
+  }
+  return { changes: event.changes.map((c) => ({ ...c, revision: Number(c.revision) })) };
+}
+
 let client;
+let watch;
 
 const commands = {
   open({ endpoints, credentials: keys }) {
@@ -97,6 +108,21 @@ const commands = {
     await iam.send(new PutUserPolicyCommand(input));
     iam.destroy();
   },
+  async apply({ steps, preconditions, dry_run, request_id, timeout_ms }) {
+    const options = {
+      preconditions,
+      dryRun: dry_run,
+      requestId: request_id,
+      timeoutMs: timeout_ms,
+    };
+    const { outputs, token, revision, requestId } = await client.applyChangeSet(steps, options);
+    return { outputs, token, revision: Number(revision), request_id: requestId };
+  },
+  watch({ token, all_accounts }) {
+    watch = client.watch({ token, allAccounts: all_accounts });
+  },
+  next: async () => fromEvent((await watch[Symbol.asyncIterator]().next()).value),
+  close_watch: () => watch.close(),
   async bench(command) {
     const args = toArguments(command.request, command);
     let remaining = command.count;

@@ -10,7 +10,7 @@ import uuid
 import pytest
 
 from support import drivers
-from support.clients import MIXED, PATIENT, READ, assert_mixed, assert_retryable, policy
+from support.clients import MIXED, PATIENT, READ, assert_mixed, assert_retryable
 from support.faulty_node import OverloadedNode, Relay
 from support.wait import wait_until
 
@@ -19,23 +19,8 @@ CONCURRENT = 20
 OPS = ["concurrent", "batch", "wait"]
 OUTAGES = ["refused", "restarted", "frozen", "no handshake", "throttled"]
 ONE_OR_SEVERAL = pytest.mark.parametrize("others", [[], ["n4"]], ids=["one", "several"])
-# The other libraries only read.
+# The other libraries write only with change sets: see test_changes.py.
 WRITERS = pytest.mark.parametrize("driver", ["rust"], indirect=True)
-
-
-@pytest.fixture(scope="module")
-def start(cluster, tmp_path_factory):
-    """Returns the driver of a library, which is built and started once."""
-    env, running = drivers.client_environment(cluster, cluster.service_keys), {}
-    with contextlib.ExitStack() as stack:
-
-        def get(name: str) -> drivers.Driver:
-            if name not in running:
-                command = drivers.build(name, tmp_path_factory.mktemp(name))
-                running[name] = stack.enter_context(drivers.running(command, env))
-            return running[name]
-
-        yield get
 
 
 @pytest.fixture(params=drivers.ALL)
@@ -152,8 +137,6 @@ def lose_response_to_write(driver, cluster, relay, others=()):
     """Sends a write, and waits until it is applied. Returns a function that counts its effects."""
     user = uuid.uuid4().hex
     cluster.iam.create_user(UserName=user)
-    document = policy({"Effect": "Allow", "Action": "iam:CreateAccessKey", "Resource": "*"})
-    cluster.iam.put_user_policy(UserName="service", PolicyName="keys", PolicyDocument=document)
     cluster.wait_for_nodes("n4", "n5")
     iam = cluster.client("iam", path="/strong")
 

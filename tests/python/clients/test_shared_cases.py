@@ -17,6 +17,7 @@ from support.clients import (
     assert_mixed,
     assert_retryable,
     policy,
+    subset,
     token_of,
 )
 from support.tools import free_port
@@ -26,8 +27,8 @@ DENY = ALLOW | {"Effect": "Deny"}
 
 
 @pytest.fixture(scope="module", params=drivers.NAMES)
-def command(request, tmp_path_factory):
-    return drivers.build(request.param, tmp_path_factory.mktemp(request.param))
+def command(request, build):
+    return build(request.param)
 
 
 @pytest.fixture(scope="module")
@@ -60,15 +61,6 @@ def revoke(cluster, name: str) -> str:
     return token_of(
         cluster.iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=document)
     )
-
-
-def subset(actual, expected):
-    """Returns the parts of `actual` that `expected` has."""
-    if isinstance(actual, dict) and isinstance(expected, dict) and expected.keys() <= actual.keys():
-        return {key: subset(actual[key], value) for key, value in expected.items()}
-    if isinstance(actual, list) and isinstance(expected, list) and len(actual) == len(expected):
-        return list(map(subset, actual, expected))
-    return actual
 
 
 @pytest.mark.parametrize("case", CASES["cases"], ids=lambda case: case["name"])

@@ -38,6 +38,15 @@ def assert_retryable(result: dict) -> None:
     assert result.get("error", {}).get("retryable") is True, result
 
 
+def subset(actual, expected):
+    """Returns the parts of `actual` that `expected` has."""
+    if isinstance(actual, dict) and isinstance(expected, dict) and expected.keys() <= actual.keys():
+        return {key: subset(actual[key], value) for key, value in expected.items()}
+    if isinstance(actual, list) and isinstance(expected, list) and len(actual) == len(expected):
+        return list(map(subset, actual, expected))
+    return actual
+
+
 def policy(*statements: dict) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
@@ -52,7 +61,8 @@ class ClientCluster(Cluster):
     def populate(self) -> None:
         """Creates the principals, and sets `service_keys` to the key that clients sign with."""
         self.iam = iam = self.client("iam", path="/read-your-writes")
-        actions = ["tidegate:*", "iam:PutUserPolicy", "docs:Administer"]
+        writes = ["iam:CreateAccessKey", "iam:CreateUser", "iam:PutUserPolicy"]
+        actions = ["tidegate:*", *writes, "docs:Administer"]
         service = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
         for name, statements in (CASES["users"] | {"service": service}).items():
             iam.create_user(UserName=name)

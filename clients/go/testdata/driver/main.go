@@ -72,6 +72,11 @@ type command struct {
 	Token, User, Name, Document string
 	BenchRequest                request `json:"request"`
 	Count, Concurrency          int64
+	Steps                       []tidegate.Step
+	Preconditions               []tidegate.Precondition
+	DryRun                      bool   `json:"dry_run"`
+	RequestID                   string `json:"request_id"`
+	AllAccounts                 bool   `json:"all_accounts"`
 }
 
 func (c command) options() []tidegate.CallOption {
@@ -88,8 +93,18 @@ func failure(err error) object {
 	if !errors.As(err, &e) {
 		e = &tidegate.Error{Reason: "DRIVER", Message: err.Error()}
 	}
-	details := object{"reason": string(e.Reason), "retryable": e.Retryable, "message": e.Message}
-	return object{"error": details}
+	return object{"error": object{
+		"reason": string(e.Reason), "retryable": e.Retryable, "message": e.Message,
+		"step": optional(e.Step()), "precondition": optional(e.Precondition()),
+		"outcome_unknown": e.OutcomeUnknown,
+	}}
+}
+
+func optional(index int, ok bool) any {
+	if !ok {
+		return nil
+	}
+	return index
 }
 
 func decision(d tidegate.Decision, err error) object {
@@ -114,7 +129,10 @@ func decision(d tidegate.Decision, err error) object {
 	return result
 }
 
-var client *tidegate.Client
+var (
+	client *tidegate.Client
+	watch  *tidegate.Watch
+)
 
 func run(c command) (object, error) {
 	ctx, r, options := context.Background(), c.convert(), c.options()
@@ -168,7 +186,47 @@ func run(c command) (object, error) {
 	case "bench":
 		return bench(ctx, c)
 	}
+	return runChanges(ctx, c)
+}
+
+func runChanges(ctx context.Context, c command) (_ object, err error) {
+	switch c.Op {
+	case "apply":
+		a, err := client.ApplyChangeSet(ctx, tidegate.ChangeSet{
+			Steps: c.Steps, Preconditions: c.Preconditions, DryRun: c.DryRun, RequestID: c.RequestID,
+		})
+		return object{
+			"outputs": a.Outputs, "token": a.Token, "revision": a.Revision, "request_id": a.RequestID,
+		}, err
+	case "watch":
+		watch, err = client.Watch(tidegate.WatchOptions{Token: c.Token, AllAccounts: c.AllAccounts})
+		return object{}, err
+	case "next":
+		event, err := watch.Next(ctx)
+		return fromEvent(event), err
+	case "close_watch":
+		return object{}, watch.Close()
+	}
 	return nil, fmt.Errorf("unknown command %q", c.Op)
+}
+
+func fromEvent(event tidegate.Event) object {
+	switch e := event.(type) {
+	case tidegate.Changes:
+		changes := []object{}
+		for _, c := range e {
+			changes = append(changes, object{
+				"account": c.Account, "arn": c.ARN, "revision": c.Revision, "deleted": c.Deleted,
+			})
+		}
+		return object{"changes": changes}
+	case tidegate.Checkpoint:
+		tokens := object{"token": e.Token, "consistency_token": e.ConsistencyToken}
+		return object{"checkpoint": tokens}
+	case tidegate.Reset:
+		return object{"reset": e.Reason}
+	}
+	return nil
 }
 
 func open(ctx context.Context, c command) (err error) {

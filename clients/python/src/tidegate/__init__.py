@@ -1,12 +1,23 @@
 """Authorization checks against a Tidegate cluster.
 
-`Client` and `AsyncClient` request decisions. `tidegate.sqlalchemy` turns a `Plan` into a query
-filter, and `tidegate.fastapi` provides a dependency.
+`Client` and `AsyncClient` request decisions, apply change sets and watch changes.
+`tidegate.sqlalchemy` turns a `Plan` into a query filter, and `tidegate.fastapi` provides a
+dependency.
 """
 
 import pkgutil
 
-from ._client import AsyncClient, Client
+from ._changes import (
+    AppliedChangeSet,
+    Change,
+    Changes,
+    Checkpoint,
+    Precondition,
+    Reset,
+    Step,
+    WatchEvent,
+)
+from ._client import AsyncClient, AsyncWatch, Client, Watch
 from ._errors import AccessDenied, TidegateError
 from ._plan import AllOf, AnyOf, Comparison, Filter, Not, Operator, Plan
 from ._request import AtLeast, Consistency, Request, Subject
@@ -20,8 +31,13 @@ __all__ = [
     "AccessDenied",
     "AllOf",
     "AnyOf",
+    "AppliedChangeSet",
     "AsyncClient",
+    "AsyncWatch",
     "AtLeast",
+    "Change",
+    "Changes",
+    "Checkpoint",
     "Client",
     "Comparison",
     "Consistency",
@@ -33,9 +49,14 @@ __all__ = [
     "Not",
     "Operator",
     "Plan",
+    "Precondition",
     "Quarantine",
     "Request",
+    "Reset",
     "Statement",
+    "Step",
     "Subject",
     "TidegateError",
+    "Watch",
+    "WatchEvent",
 ]

@@ -6,6 +6,7 @@ import os
 import pathlib
 import queue
 import time
+import weakref
 from collections.abc import Iterable, Sequence
 from typing import Any, Self, TypeVar, Unpack
 
@@ -13,15 +14,68 @@ import botocore.session
 
 from . import _tokens
 from ._agent import AgentToken, parse_agent
-from ._core import Blocking, Core, Exchange, Operation, Step
+from ._changes import AppliedChangeSet, Precondition, Step, WatchEvent, to_change_set
+from ._core import Blocking, Core, Exchange, Operation, Wait
 from ._errors import AccessDenied, TidegateError, invalid
 from ._plan import Plan
 from ._proto import Message
 from ._request import Consistency, Options, PlanOptions, Request
 from ._results import Decision, Explanation, Failure
 from ._transport import Signer, parse_endpoint
+from ._watch import Watcher
 
 T = TypeVar("T")
+
+
+class _BaseWatch:
+    def __init__(self, watcher: Watcher) -> None:
+        self._watcher = watcher
+        weakref.finalize(self, watcher.close).atexit = False
+
+    @property
+    def token(self) -> str:
+        """The token of the last checkpoint that was returned, at which a new watch can resume."""
+        return self._watcher.token
+
+    def close(self) -> None:
+        """Ends the iteration, also if another thread or task is waiting for an event."""
+        self._watcher.close()
+
+
+class Watch(_BaseWatch):
+    """An iterator over the feed of changes, for one consumer. See `Client.watch`."""
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> WatchEvent:
+        if (event := _run(self._watcher.next())) is None:
+            raise StopIteration
+        return event
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncWatch(_BaseWatch):
+    """Like `Watch`, for `async for`. Canceling a wait loses no event."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> WatchEvent:
+        if (event := await _run_async(self._watcher.next())) is None:
+            raise StopAsyncIteration
+        return event
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
 
 
 class _BaseClient:
@@ -178,6 +232,41 @@ class Client(_BaseClient):
         """
         _run(self._core.wait(token, region, followers, timeout))
 
+    def apply_change_set(
+        self,
+        steps: Iterable[Step],
+        *,
+        preconditions: Iterable[Precondition] = (),
+        dry_run: bool = False,
+        request_id: str | None = None,
+        timeout: float = 30.0,
+    ) -> AppliedChangeSet:
+        """Applies up to 1,000 writes to the caller's account in order, all or nothing.
+
+        Retries take effect once, and later calls of this client reflect the writes.
+
+        Args:
+            preconditions: The revisions that entities must have before the first step.
+            dry_run: Authorize and evaluate the steps, but change nothing.
+            request_id: Makes your own retry return the first result. Defaults to a random one.
+
+        Raises:
+            TidegateError: Nothing has changed, unless `outcome_unknown` is true. `step` or
+                `precondition` is the index of the one that was rejected.
+        """
+        request = to_change_set(steps, preconditions, dry_run, request_id)
+        return _run(self._core.apply(request, timeout))
+
+    def watch(self, token: str = "", *, all_accounts: bool = False) -> Watch:
+        """Returns the changes after a checkpoint's `token`, or else from a first checkpoint on.
+
+        Once it has an event, the watch outlasts any outage: it resumes at another node from the
+        last checkpoint that it returned. Later calls of this client reflect that checkpoint. It
+        raises `TidegateError` if no node would accept it. Requires `tidegate:Watch`, or
+        `tidegate:WatchAllAccounts` with `all_accounts`.
+        """
+        return Watch(Watcher(self._core, token, all_accounts))
+
     def close(self) -> None:
         """Closes the connections. Calls in progress and later calls fail."""
         self._core.close()
@@ -230,6 +319,23 @@ class AsyncClient(_BaseClient):
         """See `Client.wait_for_propagation`."""
         await _run_async(self._core.wait(token, region, followers, timeout))
 
+    async def apply_change_set(
+        self,
+        steps: Iterable[Step],
+        *,
+        preconditions: Iterable[Precondition] = (),
+        dry_run: bool = False,
+        request_id: str | None = None,
+        timeout: float = 30.0,
+    ) -> AppliedChangeSet:
+        """See `Client.apply_change_set`. A canceled call may still take effect."""
+        request = to_change_set(steps, preconditions, dry_run, request_id)
+        return await _run_async(self._core.apply(request, timeout))
+
+    def watch(self, token: str = "", *, all_accounts: bool = False) -> AsyncWatch:
+        """See `Client.watch`."""
+        return AsyncWatch(Watcher(self._core, token, all_accounts))
+
     async def close(self) -> None:
         """See `Client.close`."""
         await asyncio.to_thread(self._core.close)
@@ -247,7 +353,7 @@ def _require(decision: Decision) -> Decision:
     return decision
 
 
-def _resume(operation: Operation[T], result: object) -> Step:
+def _resume(operation: Operation[T], result: object) -> Wait:
     return operation.throw(result) if isinstance(result, TidegateError) else operation.send(result)
 
 

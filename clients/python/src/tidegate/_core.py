@@ -13,47 +13,65 @@ import time
 import weakref
 from collections.abc import Callable, Generator, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from . import _proto, _tokens
 from ._agent import AgentToken
+from ._changes import AppliedChangeSet, to_applied
 from ._errors import TidegateError, invalid
 from ._plan import Plan, to_plan
 from ._proto import Message, Method
 from ._request import AtLeast, Consistency, Request, to_absent_keys, to_consistency, to_request
 from ._results import Decision, Explanation, Failure, error_of, to_decision, to_result
-from ._transport import Node, Signer, Stream
+from ._transport import Callback, Node, Signer
 
 # Errors of one node, which are retried on the others until the deadline.
-_NODE_ERRORS = {
+NODE_ERRORS = {
     "ACCOUNT_FENCED",
     "DEADLINE_EXCEEDED",
+    "DISK_FULL",
     "NO_QUORUM",
     "NOT_READY",
     "NOT_YET_PROPAGATED",
     "OVERLOADED",
     "TOO_STALE",
     "UNAVAILABLE",
+    "UNKNOWN_OUTCOME",
 }
+# Errors after which a write may have taken effect.
+_AMBIGUOUS_ERRORS = {"DEADLINE_EXCEEDED", "NOT_YET_PROPAGATED", "UNAVAILABLE", "UNKNOWN_OUTCOME"}
 # Errors that another node or new credentials may resolve. They get one round of retries.
-_CALLER_ERRORS = {
+CALLER_ERRORS = {
     "ACCOUNT_NOT_FOUND",
     "EXPIRED_TOKEN",
     "INVALID_CLIENT_TOKEN_ID",
     "SESSION_REVOKED",
 }
-_TOKEN_ERRORS = {"INVALID_TOKEN", "POSITION_DROPPED"}
-_HEADER_TOKENS_MAX = 32
+TOKEN_ERRORS = {"INVALID_TOKEN", "POSITION_DROPPED"}
+HEADER_TOKENS_MAX = 32
 # A message over the node's size limit would end the stream, so large ones get their own call.
 _STREAM_BYTES_MAX = 32 << 10
 # After a failover, the first endpoint is probed at this interval, in seconds.
 FAILBACK_INTERVAL = 10.0
+# The longest first attempt, in seconds, if there are other nodes to try.
+_READ_ATTEMPT_MAX = 1.0
+_WRITE_ATTEMPT_MAX = 5.0
+
+
+class Responder(Protocol):
+    """A stream that passes each response to a callback."""
+
+    address: str
+
+    def send(self, message: Message, callback: Callback) -> int: ...
+
+    def abandon(self, correlation_id: int) -> None: ...
 
 
 class Exchange(NamedTuple):
     """A message to send on a stream, and the time to wait for its response."""
 
-    stream: Stream
+    stream: Responder
     message: Message
     timeout: float
 
@@ -71,8 +89,8 @@ class Blocking(NamedTuple):
 
 T = TypeVar("T")
 # A float is a pause in seconds.
-Step: TypeAlias = Exchange | Blocking | float
-Operation: TypeAlias = Generator[Step, Any, T]
+Wait: TypeAlias = Exchange | Blocking | float
+Operation: TypeAlias = Generator[Wait, Any, T]
 Attempt: TypeAlias = Callable[[Node, tuple[str, ...], float], Operation[T]]
 
 
@@ -96,8 +114,8 @@ class Core:
         to_consistency(consistency)
         self.tokens = _tokens.TokenSet()
         self._addresses, self._ca, self._signer = addresses, ca, signer
-        self._consistency, self._timeout = consistency, check_timeout(timeout)
-        self._current, self._next_probe = 0, 0.0
+        self._consistency, self.timeout = consistency, check_timeout(timeout)
+        self.current, self._next_probe = 0, 0.0
         self._create_nodes()
         _CORES.add(self)
 
@@ -117,6 +135,16 @@ class Core:
         if self.close.detach():
             _INHERITED.extend(self._nodes)
             self._create_nodes()
+
+    def nodes(self) -> list[Node]:
+        # `gunicorn --preload` patches a worker after the application has created its client.
+        if self._lock_type is not threading.Lock:
+            self.reset()
+        return self._nodes
+
+    def require_nodes(self, feature: str) -> None:
+        if isinstance(self._signer, AgentToken):
+            raise invalid(f"{feature} needs endpoints and AWS credentials; an agent only decides")
 
     def check(self, action: str, resource: str, options: dict[str, Any]) -> Operation[Decision]:
         consistency, timeout = options.pop("consistency", None), options.pop("timeout", None)
@@ -179,6 +207,35 @@ class Core:
                 message = f"the change has not reached {', '.join(missing) or 'every node'}"
                 raise TidegateError("NOT_YET_PROPAGATED", message, retryable=True)
 
+    def apply(self, request: Message, timeout: float) -> Operation[AppliedChangeSet]:
+        """Sends a change set. All attempts have its request ID, so it takes effect at most once."""
+        self.require_nodes("a change set")
+        is_in_doubt = False
+
+        def call(node: Node, tokens: tuple[str, ...], deadline: float) -> Message:
+            sent = tokens[-HEADER_TOKENS_MAX:]
+            response, joined = node.call(_proto.APPLY, request, sent, deadline - time.monotonic())
+            self.tokens.add(response.metadata.token, is_verified=True)
+            self.tokens.add(joined, is_verified=True)
+            return response
+
+        def attempt(node: Node, tokens: tuple[str, ...], timeout: float) -> Operation[Message]:
+            nonlocal is_in_doubt
+            deadline = time.monotonic() + timeout
+            try:
+                return (yield Blocking(functools.partial(call, node, tokens, deadline), deadline))
+            except TidegateError as error:
+                is_in_doubt |= error.reason in _AMBIGUOUS_ERRORS
+                raise
+
+        try:
+            response = yield from self._with_failover(attempt, (), timeout, _WRITE_ATTEMPT_MAX)
+        except TidegateError as error:
+            error.outcome_unknown = is_in_doubt and not request.dry_run
+            error.request_id = request.request_id
+            raise
+        return to_applied(response)
+
     def _requirements(self, level: Consistency | None) -> tuple[Message | None, tuple[str, ...]]:
         level = self._consistency if level is None else level
         return to_consistency(level), _tokens.split(level.token) if isinstance(
@@ -225,8 +282,8 @@ class Core:
 
         def call(node: Node, tokens: tuple[str, ...], deadline: float) -> Message:
             rest = tokens
-            while len(rest) > _HEADER_TOKENS_MAX:
-                first, rest = rest[:_HEADER_TOKENS_MAX], rest[_HEADER_TOKENS_MAX:]
+            while len(rest) > HEADER_TOKENS_MAX:
+                first, rest = rest[:HEADER_TOKENS_MAX], rest[HEADER_TOKENS_MAX:]
                 if not (joined := _reach(node, first, deadline - time.monotonic())):
                     raise TidegateError("LIMIT_EXCEEDED", "the tokens span too many Raft groups")
                 rest = (joined, *rest)
@@ -243,19 +300,20 @@ class Core:
         return self._with_failover(attempt, extra, timeout)
 
     def _with_failover(
-        self, attempt: Attempt[T], extra_tokens: tuple[str, ...], timeout: float | None
+        self,
+        attempt: Attempt[T],
+        extra_tokens: tuple[str, ...],
+        timeout: float | None,
+        attempt_max: float = _READ_ATTEMPT_MAX,
     ) -> Operation[T]:
         """Runs `attempt` on one node after another, until it succeeds or the deadline passes."""
-        # `gunicorn --preload` patches a worker after the application has created its client.
-        if self._lock_type is not threading.Lock:
-            self.reset()
-        remaining = self._timeout if timeout is None else check_timeout(timeout)
-        now, count = time.monotonic(), len(self._nodes)
+        remaining = self.timeout if timeout is None else check_timeout(timeout)
+        now, count = time.monotonic(), len(self.nodes())
         deadline = now + remaining
         # A hung or lagging node gets only part of the time. The share doubles after each timeout,
         # so that a slow request still completes.
-        share = math.inf if count == 1 else min(max(remaining / 8, 0.05), 1.0)
-        index, failures = self._current, 0
+        share = math.inf if count == 1 else min(max(remaining / 8, 0.05), attempt_max)
+        index, failures = self.current, 0
         if index and now > self._next_probe:
             self._probe_first_node()
         while True:
@@ -265,15 +323,15 @@ class Core:
             except TidegateError as caught:
                 error = caught
             failures += 1
-            if error.reason in _TOKEN_ERRORS:
-                drop = functools.partial(self._drop_rejected, node, tokens, deadline)
+            if error.reason in TOKEN_ERRORS:
+                drop = functools.partial(self.drop_rejected, node, tokens, deadline)
                 if not (yield Blocking(drop, deadline)):
                     raise error
-            elif error.reason in _NODE_ERRORS or (
-                error.reason in _CALLER_ERRORS and failures <= count
+            elif error.reason in NODE_ERRORS or (
+                error.reason in CALLER_ERRORS and failures <= count
             ):
-                if self._current == index:
-                    self._current = (index + 1) % count
+                if self.current == index:
+                    self.current = (index + 1) % count
                     self._next_probe = time.monotonic() + FAILBACK_INTERVAL
                 index = (index + 1) % count
             else:
@@ -294,7 +352,7 @@ class Core:
 
         def on_response(response: Message) -> None:
             if not isinstance(response, TidegateError) and response.consistency_metadata.token:
-                self._current = 0
+                self.current = 0
 
         consistency = {"at_least_as_fresh": {"tokens": self.tokens.all}}
         with contextlib.suppress(TidegateError):
@@ -302,7 +360,7 @@ class Core:
                 _proto.STREAM.request(consistency=consistency), on_response
             )
 
-    def _drop_rejected(self, node: Node, tokens: tuple[str, ...], deadline: float) -> bool:
+    def drop_rejected(self, node: Node, tokens: tuple[str, ...], deadline: float) -> bool:
         """Drops the tokens that can never be satisfied. Returns whether to retry the call.
 
         A token that was valid has outlived its key or its cluster, which the caller need not know.
@@ -313,7 +371,7 @@ class Core:
             try:
                 _reach(node, (token,), min(deadline - time.monotonic(), 1.0))
             except TidegateError as error:
-                if error.reason in _TOKEN_ERRORS:
+                if error.reason in TOKEN_ERRORS:
                     is_lost = error.reason == "POSITION_DROPPED"
                     harmless.append(not is_lost and self.tokens.is_verified(token))
                     self.tokens.discard(token)

@@ -13,6 +13,15 @@ class TidegateError(Exception):
     `UNAVAILABLE` or `DEADLINE_EXCEEDED`. `retryable` is true if the call may succeed later.
     """
 
+    step: int | None = None
+    """The index of the step for which a change set was rejected."""
+    precondition: int | None = None
+    """The index of the precondition for which a change set was rejected."""
+    outcome_unknown: bool = False
+    """True if a change set may have been applied despite the error."""
+    request_id: str = ""
+    """The ID with which that change set can be retried safely."""
+
     def __init__(self, reason: str, message: str, retryable: bool = False) -> None:
         super().__init__(reason, message, retryable)
         self.reason, self.message, self.retryable = reason, message, retryable

@@ -35,6 +35,9 @@ STREAM = Method(_DECISIONS, "AuthorizeStream")
 EXPLAIN = Method(_DECISIONS, "Explain")
 PLAN = Method(_DECISIONS, "PlanResources")
 WAIT = Method("tidegate.propagation.v1.PropagationService", "WaitForPropagation")
+_CHANGES = "tidegate.change.v1.ChangeService"
+APPLY = Method(_CHANGES, "ApplyChangeSet")
+WATCH = Method(_CHANGES, "Watch")
 
 AuthorizationRequest = _message("tidegate.decision.v1.AuthorizationRequest")
 Consistency = _message("tidegate.common.v1.Consistency")

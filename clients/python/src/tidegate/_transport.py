@@ -68,6 +68,10 @@ def parse_endpoint(url: str) -> str:
     raise invalid(f"the endpoint {url!r} is not of the form https://HOST:PORT")
 
 
+def _to_index(text: str) -> int | None:
+    return int(text) if text.isdecimal() else None
+
+
 def _to_error(error: Exception, address: str) -> TidegateError:
     if isinstance(error, TidegateError):
         return error
@@ -79,7 +83,10 @@ def _to_error(error: Exception, address: str) -> TidegateError:
             if detail.type_url.endswith("/google.rpc.ErrorInfo"):
                 info = _proto.ErrorInfo.FromString(detail.value)
                 retryable = info.metadata.get("retryable") == "true"
-                return TidegateError(info.reason, error.details(), retryable)
+                failure = TidegateError(info.reason, error.details(), retryable)
+                failure.step = _to_index(info.metadata.get("step", ""))
+                failure.precondition = _to_index(info.metadata.get("precondition", ""))
+                return failure
     code = error.code().name
     reason = "UNAVAILABLE" if code in _TRANSIENT and code != "DEADLINE_EXCEEDED" else code
     return TidegateError(reason, f"{address}: {error.details()}", code in _TRANSIENT)
@@ -175,14 +182,21 @@ class Node:
                 stream = self._stream = Stream(self)
             return stream
 
+    def metadata(
+        self, method: Method, payload: bytes, tokens: Sequence[str]
+    ) -> list[tuple[str, str]]:
+        """Returns the headers that authenticate a call, and make it wait for `tokens`."""
+        metadata = self.signer.sign(self.address, method.path, payload)
+        if tokens:
+            metadata.append(("x-tidegate-at-least", ",".join(tokens)))
+        return metadata
+
     def call(
         self, method: Method, request: Message, tokens: Sequence[str], timeout: float
     ) -> tuple[Message, str]:
         """Returns the last response of a call, and the join of `tokens` if there are several."""
         payload = request.SerializeToString()
-        metadata = self.signer.sign(self.address, method.path, payload)
-        if tokens:
-            metadata.append(("x-tidegate-at-least", ",".join(tokens)))
+        metadata = self.metadata(method, payload, tokens)
         channel = None
         try:
             channel = self.channel()

@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Iterator
 
 ALL = sorted(module.name for module in pkgutil.iter_modules(__path__))
-# The Rust client is a layer over the gRPC API, so its driver does not run `cases.json`.
+# The Rust client is a layer over the gRPC API, so its driver runs only some of the cases.
 NAMES = [name for name in ALL if name != "rust"]
 
 
