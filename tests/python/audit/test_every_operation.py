@@ -196,7 +196,10 @@ class Workload:
                 outcome(record.get("errorCode", "ok")),
             )
             for record in api_calls(records)
-            if record["userIdentity"].get("accessKeyId") in keys and not is_copy(record)
+            if record["userIdentity"].get("accessKeyId") in keys
+            and not is_copy(record)
+            # The steps of a change set have records in addition to that of the call.
+            and "changeSetStep" not in record.get("additionalEventData", {})
         )
 
     def outstanding(self, records: list[dict]) -> list:

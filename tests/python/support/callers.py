@@ -24,7 +24,7 @@ from support.tools import REPOSITORY
 # The packages of the public services. `peer` is for nodes only.
 PACKAGES = (
     "iam sts decision gateway region resource propagation membership cluster workload audit"
-    " definition compliance follower"
+    " definition compliance follower change"
 ).split()
 # AWS's message. It omits the resource if that is `*`, and AssumeRole omits the reason.
 DENIAL = re.compile(r"is not authorized to perform: (\S+)(?: on resource: (\S+))?(.*)", re.DOTALL)

@@ -39,7 +39,9 @@ const OPTION_FILES: [&str; 2] =
 
 /// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
 /// they cannot be logged.
-const SECRET_MESSAGES: [&str; 19] = [
+const SECRET_MESSAGES: [&str; 21] = [
+    ".tidegate.change.v1.Step",
+    ".tidegate.change.v1.StepResult",
     ".tidegate.gateway.v1.Credential",
     ".tidegate.gateway.v1.MultiplexRequest",
     ".tidegate.gateway.v1.SignedString",

@@ -42,6 +42,8 @@ areas! {
     follower = "tidegate.follower.v1";
     /// Authorization for gateways in front of other services.
     gateway = "tidegate.gateway.v1";
+    /// Change sets, and the feed of changes.
+    change = "tidegate.change.v1";
     /// Change propagation.
     propagation = "tidegate.propagation.v1";
     /// Cluster administration.
@@ -90,6 +92,20 @@ impl core::fmt::Debug for gateway::v1::SignedString {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         // A chunk's string to sign contains the previous signature.
         f.debug_struct("SignedString").finish_non_exhaustive()
+    }
+}
+
+// The parameters of a step can have a password, and its output a secret access key.
+
+impl core::fmt::Debug for change::v1::Step {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Step").field("operation", &self.operation).finish_non_exhaustive()
+    }
+}
+
+impl core::fmt::Debug for change::v1::StepResult {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("StepResult").finish_non_exhaustive()
     }
 }
 

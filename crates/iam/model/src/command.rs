@@ -17,6 +17,7 @@ mod envelope;
 pub(crate) mod group;
 mod outcome;
 pub(crate) mod retry;
+mod touched;
 mod undeclared;
 
 use bytes::Bytes;
@@ -44,7 +45,7 @@ pub use self::{
     },
     effect::*,
     envelope::*,
-    group::{batch::*, init::*, migration::*, time_reset::*, version::*},
+    group::{batch::*, change_set::*, init::*, migration::*, time_reset::*, version::*},
     outcome::*,
 };
 pub use crate::record::caller::{CallerRef, ContextEntry, caller_kind};
@@ -201,6 +202,7 @@ commands! {
         Migrate(Migrate) = 141,
         RaiseVersion(RaiseVersion) = 181,
         ResetTime(ResetTime) = 220,
+        ChangeSet(ChangeSet) = 360,
     }
 
     impl ApplyToDirectory {

@@ -8,8 +8,8 @@ mod digest;
 mod target;
 
 use tidegate_policy::{
-    Action, Budget, Context, Organization, Principal, PrincipalKind, Request, Value, WorkLimit,
-    authorize, global_keys,
+    Action, Budget, Context, Organization, Principal, PrincipalKind, Request, Value, authorize,
+    global_keys,
 };
 
 pub use self::{
@@ -28,7 +28,7 @@ const ORGANIZATION_KEYS: [&str; 2] =
 /// This limit and the step costs in `tidegate_policy` are part of the state machine's behavior:
 /// replicas that count differently can disagree about a command. Changing either requires a new
 /// apply version.
-const APPLY_STEPS: u64 = 100_000_000;
+pub(crate) const APPLY_STEPS: u64 = 100_000_000;
 
 /// The condition key for a permissions boundary.
 const BOUNDARY_KEY: &str = "iam:PermissionsBoundary";
@@ -191,17 +191,9 @@ impl RequiredPermission {
 ///
 /// # Errors
 ///
-/// Returns `AccessDenied`, `LimitExceeded` if evaluation exceeds [`APPLY_STEPS`], or an error from
+/// Returns `AccessDenied`, `LimitExceeded` if evaluation exceeds `budget`, or an error from
 /// [`RequiredPermission::check_root`].
 pub(crate) fn reauthorize(
-    permissions: &[RequiredPermission],
-    caller: &ResolvedCaller,
-    context: &Context,
-) -> Result<(), Rejection> {
-    reauthorize_within(permissions, caller, context, WorkLimit::new(APPLY_STEPS).budget())
-}
-
-fn reauthorize_within(
     permissions: &[RequiredPermission],
     caller: &ResolvedCaller,
     context: &Context,
@@ -251,7 +243,9 @@ pub fn with_organization(
 mod tests {
     use std::sync::Arc;
 
-    use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
+    use tidegate_policy::{
+        CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, WorkLimit,
+    };
 
     use super::*;
 
@@ -285,7 +279,9 @@ mod tests {
     #[test]
     fn rejects_command_over_work_limit() {
         let context = Context::default().with("aws:UserAgent", "a".repeat(60_000));
-        let rejection = reauthorize(&[create_user()], &user(), &context).unwrap_err();
+        let limit = WorkLimit::new(APPLY_STEPS);
+        let rejection =
+            reauthorize(&[create_user()], &user(), &context, limit.budget()).unwrap_err();
         assert_eq!(rejection.kind(), RejectionKind::LimitExceeded);
     }
 
@@ -294,7 +290,7 @@ mod tests {
         let (user, context) = (user(), Context::default().with("aws:UserAgent", "curl"));
         let steps = || {
             let limit = WorkLimit::new(APPLY_STEPS);
-            reauthorize_within(&[create_user()], &user, &context, limit.budget()).unwrap();
+            reauthorize(&[create_user()], &user, &context, limit.budget()).unwrap();
             limit.spent()
         };
         let cold = steps();

@@ -44,6 +44,14 @@ pub const TAGS_MAX: usize = 50;
 /// A store row is limited to 60 KiB including its key, stamp and checksum. No voter could apply a
 /// committed record that exceeds it.
 pub const ENTITY_BYTES_MAX: usize = 52 << 10;
+/// Maximum number of steps in a change set, and of its preconditions.
+pub const CHANGE_SET_STEPS_MAX: usize = 1_000;
+/// Maximum size of a request for a change set, in bytes.
+pub const CHANGE_SET_BYTES_MAX: usize = 3 << 20;
+/// Maximum number of records that the steps of a change set write. A rename can write thousands.
+pub const CHANGE_SET_RECORDS_MAX: usize = 25_000;
+/// Maximum total size of those records and of the steps' replies, in bytes.
+pub const CHANGE_SET_WRITTEN_BYTES_MAX: usize = 8 << 20;
 /// Maximum length of a request ID, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
 /// An idempotency record counts as one more for each multiple of this size, in bytes.

@@ -73,6 +73,10 @@ messages! {
         exception: String = (string, tag = "4");
         /// That exception's `Reason`, or empty.
         exception_reason: String = (string, tag = "5");
+        /// The index of the rejected step, in a change set.
+        step: Option<u32> = (uint32, optional, tag = "6");
+        /// The index of the failed precondition, in a change set.
+        precondition: Option<u32> = (uint32, optional, tag = "7");
     }
 }
 

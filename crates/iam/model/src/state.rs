@@ -20,7 +20,9 @@ mod policy_cache;
 mod ranges;
 mod records;
 pub(crate) mod resources;
+mod revisions;
 pub(crate) mod sign_in;
+pub(crate) mod subjects;
 pub(crate) mod tenant_cache;
 
 use std::sync::Arc;

@@ -222,7 +222,13 @@ impl From<Rejection> for ServiceError {
             RejectionKind::AccountMigrated => Reason::NotReady,
         };
         let kind = Some(r.kind());
-        let details = [("exception", r.exception), ("exception_reason", r.exception_reason)];
+        let index = |index: Option<u32>| index.map_or_default(|index| index.to_string());
+        let details = [
+            ("exception", r.exception),
+            ("exception_reason", r.exception_reason),
+            ("step", index(r.step)),
+            ("precondition", index(r.precondition)),
+        ];
         let details = details.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         Self { kind, hint: r.hint, details, ..Self::new(reason, r.message) }
     }

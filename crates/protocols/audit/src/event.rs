@@ -251,6 +251,10 @@ impl Event {
     /// The error code of a request denied by policies or a quarantine.
     pub(crate) const DENIED: &str = "AccessDenied";
 
+    /// The error code and message of a step whose change set failed for another reason.
+    pub const NOT_APPLIED: (&str, &str) =
+        ("ChangeSetRejected", "The step was not applied, because its change set was rejected.");
+
     /// Derives another id from this event's id. The result is the same at every node.
     pub fn derived_id(&self, purpose: &[u8]) -> Bytes {
         merkle::leaf([&self.id[..], purpose]).into_iter().take(16).collect()

@@ -14,7 +14,7 @@
 use core::ops::Bound;
 
 use bytes::Bytes;
-use tidegate_audit::{OutboxEvent, OutboxRowBuilder};
+use tidegate_audit::{Event, OutboxEvent, OutboxRowBuilder};
 use tidegate_aws_protocol::AwsError;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{Command, Envelope, Outcome, RejectionKind, Reply, command::OutcomeResult};
@@ -67,25 +67,41 @@ pub struct ChangeEvents {
 }
 
 impl ChangeEvents {
-    /// Adds the event in an entry's `audit` field, if it has one, with the entry's outcome.
+    /// Adds the events in the `audit` fields of an entry and its steps, with the entry's outcome.
     pub fn add(&mut self, group: GroupId, index: u64, entry: &Envelope, outcome: &Outcome) {
-        let Some(mut pending) = OutboxEvent::from_entry(&entry.audit, ENTRY_MAX) else { return };
-        if let Some(error) = failure(entry, outcome) {
-            // The serving node tries again, at the account's new group or with a newer view, and
-            // the outcome of that attempt is recorded.
-            if error.reason == Reason::NotReady
+        let error = failure(entry, outcome);
+        // The serving node tries again, at the account's new group or with a newer view, and the
+        // outcome of that attempt is recorded.
+        let is_retried = |error: &ServiceError| {
+            error.reason == Reason::NotReady
                 || error.kind == Some(RejectionKind::GuardrailsOutdated)
-            {
-                return;
-            }
-            let aws_error = AwsError::from(error);
-            aws_error.code.exception_name().clone_into(&mut pending.error_code);
-            pending.error_message = tidegate_audit::truncate_text(&aws_error.message);
+        };
+        if error.as_ref().is_some_and(is_retried) {
+            return;
         }
-        pending.is_replay = outcome.is_replay;
-        pending.log_position = format!("{group}:{index}");
-        self.last_position.clone_from(&pending.log_position);
-        self.rows.push(pending);
+        let error = error.map(AwsError::from);
+        let error = error.as_ref().map(|e| (e.code.exception_name(), e.message.as_str()));
+        let mut push = |audit: &[u8], error: Option<(&str, &str)>| {
+            let Some(mut pending) = OutboxEvent::from_entry(audit, ENTRY_MAX) else { return };
+            if let Some((code, message)) = error {
+                code.clone_into(&mut pending.error_code);
+                pending.error_message = tidegate_audit::truncate_text(message);
+            }
+            pending.is_replay = outcome.is_replay;
+            pending.log_position = format!("{group}:{index}");
+            self.last_position.clone_from(&pending.log_position);
+            self.rows.push(pending);
+        };
+        push(&entry.audit, error);
+        let Some(Command::ChangeSet(set)) = &entry.command else { return };
+        let rejected_step = match &outcome.result {
+            Some(OutcomeResult::Rejection(rejection)) => rejection.step,
+            _ => None,
+        };
+        for (number, step) in (0..).zip(&set.steps) {
+            let is_rejected = rejected_step == Some(number);
+            push(&step.audit, error.map(|own| if is_rejected { own } else { Event::NOT_APPLIED }));
+        }
     }
 
     /// Adds the events to the batch that stores their outcomes. `now` is this node's wall clock in
@@ -110,8 +126,11 @@ fn failure(entry: &Envelope, outcome: &Outcome) -> Option<ServiceError> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_audit::Event;
-    use tidegate_model::{Rejection, command::VersionedReply};
+    use tidegate_audit::OutboxRow;
+    use tidegate_model::{
+        Rejection,
+        command::{ChangeSet, VersionedReply},
+    };
 
     use super::*;
 
@@ -126,6 +145,24 @@ mod tests {
         changes.add(GroupId(1), 2, &Envelope { audit, ..Envelope::default() }, &migrating);
         changes.write(&mut batch, 1);
         assert!(batch.is_empty());
+    }
+
+    #[test]
+    fn records_every_step_of_a_change_set_with_its_own_outcome() {
+        let error_codes = |result| {
+            let event = Event { id: vec![7; 16].into(), ..Event::default() };
+            let audit = OutboxEvent::to_entry(&event, 2, ENTRY_MAX).unwrap();
+            let step = Envelope { audit, ..Envelope::default() };
+            let set = ChangeSet { steps: vec![step.clone(); 2], ..ChangeSet::default() };
+            let entry = Envelope { command: Some(Command::ChangeSet(set)), ..step };
+            let mut changes = ChangeEvents::default();
+            changes.add(GroupId(1), 1, &entry, &Outcome::new(result));
+            let events = OutboxRow::unpack(&changes.rows.finish()[0]).unwrap();
+            events.into_iter().map(|event| event.error_code).collect::<Vec<_>>()
+        };
+        assert_eq!(error_codes(Ok(VersionedReply::default())), ["", "", ""]);
+        let denied = Rejection { step: Some(1), ..Rejection::new(RejectionKind::AccessDenied, "") };
+        assert_eq!(error_codes(Err(denied)), ["AccessDenied", "ChangeSetRejected", "AccessDenied"]);
     }
 
     #[test]

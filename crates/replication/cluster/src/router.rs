@@ -182,6 +182,7 @@ impl Cluster {
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
         // A malformed entry is rejected when it is applied.
         let decoded = Envelope::from_bytes(&envelope).unwrap_or_default();
+        precheck::check_size(&decoded, envelope.len()).map_err(ProposeFailure::Rejected)?;
         precheck::check_version(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check_claim(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check(self, &decoded).map_err(ProposeFailure::Rejected)?;

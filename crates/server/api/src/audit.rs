@@ -2,6 +2,11 @@
 
 pub(crate) mod facts;
 mod fields;
+mod messages;
 mod record;
 
-pub use self::record::{AuditRecord, Members};
+pub(crate) use self::record::StepTemplate;
+pub use self::{
+    messages::has_members,
+    record::{AuditRecord, Members},
+};

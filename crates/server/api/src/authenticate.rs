@@ -237,7 +237,11 @@ pub(crate) async fn read_grpc_body(
     let body = match core::mem::replace(payload, Payload::Buffered(Bytes::new())) {
         Payload::Buffered(body) => body,
         Payload::Streaming(body) => {
-            let bytes_max = api.cluster.config.limits.message_bytes_max + GRPC_PREFIX_BYTES;
+            let mut bytes_max = api.cluster.config.limits.message_bytes_max;
+            if head.operation.has(Flag::ChangeSet) {
+                bytes_max = bytes_max.max(tidegate_model::CHANGE_SET_BYTES_MAX);
+            }
+            bytes_max += GRPC_PREFIX_BYTES;
             let timeout =
                 if signature.is_some() { BODY_TIMEOUT.get() } else { UNSIGNED_BODY_TIMEOUT.get() };
             crate::limits::read_body(body, &head.source, bytes_max, timeout).await?

@@ -6,10 +6,13 @@
 //! authorization.
 
 mod authorize;
+mod change_set;
 mod commit;
 mod history;
 mod paging;
 mod resource;
+mod staging;
+mod step;
 mod usage;
 
 use std::{
@@ -29,11 +32,15 @@ use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Caller, Reason, ServiceError, View};
 
-pub(crate) use self::commit::new_envelope;
 pub use self::{
     authorize::Authorized,
     commit::{CommitResult, LogPosition},
     resource::ResourceRef,
+};
+pub(crate) use self::{
+    commit::new_envelope,
+    staging::{ChangeSetInput, STEP_DETAIL},
+    step::StepHandler,
 };
 use crate::{
     audit::AuditRecord,
@@ -78,6 +85,8 @@ pub struct Context {
     audit: AuditRecord,
     /// See [`ClusterContext::into_probe`].
     is_probe: bool,
+    /// Set if this is a step of a change set.
+    step: Option<Box<step::StepLink>>,
     state: Mutex<State>,
 }
 
@@ -117,6 +126,25 @@ struct State {
 }
 
 impl Context {
+    fn new(
+        api: &Arc<Api>,
+        head: &Arc<RequestHead>,
+        deadline: Duration,
+        audit: AuditRecord,
+    ) -> Self {
+        Self {
+            audit,
+            api: Arc::clone(api),
+            head: Arc::clone(head),
+            deadline,
+            caller: OnceLock::new(),
+            cancellation: OnceLock::new(),
+            is_probe: false,
+            step: None,
+            state: Mutex::default(),
+        }
+    }
+
     /// Returns the operation's registry row.
     pub fn operation(&self) -> &Operation {
         &self.head.operation
@@ -417,16 +445,7 @@ impl Deref for ClusterContext {
 
 impl ClusterContext {
     pub(crate) fn new(api: &Arc<Api>, head: &Arc<RequestHead>, deadline: Duration) -> Self {
-        Self(Context {
-            audit: AuditRecord::begin(api, head),
-            api: Arc::clone(api),
-            head: Arc::clone(head),
-            deadline,
-            caller: OnceLock::new(),
-            cancellation: OnceLock::new(),
-            is_probe: false,
-            state: Mutex::default(),
-        })
+        Self(Context::new(api, head, deadline, AuditRecord::begin(api, head)))
     }
 
     /// Returns the shared state, under the same condition as [`Context::current_view`].

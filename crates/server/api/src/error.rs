@@ -68,6 +68,14 @@ impl ApiError {
         self
     }
 
+    /// Begins the message with the part of the request that it is about.
+    #[must_use]
+    pub(crate) fn with_prefix(mut self, part: &str) -> Self {
+        self.0.aws.message = format!("{part}: {}", self.0.aws.message);
+        self.0.service.message = format!("{part}: {}", self.0.service.message);
+        self
+    }
+
     /// Attaches the details of a signature mismatch, which are not part of the message.
     #[must_use]
     pub(crate) fn with_signature_details(mut self, details: Option<SignatureDetails>) -> Self {
@@ -125,7 +133,8 @@ impl ApiError {
         self.detail("exception_reason")
     }
 
-    fn detail(&self, name: &str) -> Option<&str> {
+    /// Returns an entry of the gRPC status's metadata.
+    pub(crate) fn detail(&self, name: &str) -> Option<&str> {
         let detail = self.0.service.details.iter().find(|(key, _)| *key == name);
         detail.map(|(_, value)| value.as_str())
     }

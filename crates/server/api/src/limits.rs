@@ -1,6 +1,7 @@
 //! Bounds on the work that clients can cause.
 
 mod attempts;
+mod change_sets;
 mod parser_pool;
 mod queues;
 mod requests;
@@ -66,6 +67,8 @@ pub struct Limits {
     pub(crate) large_results: FairLimiter,
     /// Expensive permission checks, by tenant.
     pub(crate) steps: Arc<steps::StepLimiter>,
+    /// The steps of change sets in progress, by tenant.
+    pub(crate) change_sets: change_sets::ChangeSetLimiter,
     /// CPU-bound work.
     pub queues: WorkQueues,
     /// Recent searches for administrators.
@@ -99,6 +102,7 @@ impl Limits {
             streams: streams::StreamLimiter::default(),
             large_results: FairLimiter::with_total(TENANT_RESULTS_MAX, RESULTS_MAX),
             steps: steps::StepLimiter::new(Arc::clone(&cluster.platform)),
+            change_sets: change_sets::ChangeSetLimiter::default(),
             queues: WorkQueues::new(Arc::clone(&cluster.platform)),
             searches: Arc::default(),
             backups: FairQueue::default(),

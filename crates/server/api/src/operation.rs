@@ -78,6 +78,8 @@ pub enum Queue {
     Analysis,
     /// Escalation searches, which can take longer than other requests can wait.
     Searches,
+    /// The handlers of change sets' steps.
+    ChangeSets,
     /// The changes for followers.
     FollowerUpdates,
     /// The chunks of followers' snapshots.
@@ -132,6 +134,12 @@ pub enum Flag {
     ChangesIdentityPolicies,
     /// Changes the document of a managed policy. Feeds the administrator alarm.
     ChangesPolicyDocument,
+    /// A write that can be a step of a change set. Its handler commits exactly one command, to the
+    /// caller's account, and has no other effect. It must not verify a secret, because a rejection
+    /// of the set would hide the guess.
+    Step,
+    /// The request is a change set, which may exceed `limits.message_bytes_max`.
+    ChangeSet,
 }
 
 /// One row of the registry, without its handler.

@@ -4,6 +4,7 @@ pub(crate) mod access_analyzer;
 pub(crate) mod admin;
 pub(crate) mod audit;
 pub mod authzen;
+pub(crate) mod change_sets;
 pub(crate) mod cloudtrail;
 pub(crate) mod compliance;
 pub(crate) mod decision;

@@ -3,7 +3,6 @@
 //! One codec serves every method. Tidegate's own methods have handlers that take protobuf messages.
 //! IAM and STS methods are transcoded onto the handlers of the AWS API.
 
-mod audit;
 mod codec;
 mod envoy;
 mod framing;

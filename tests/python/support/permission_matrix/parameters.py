@@ -4,6 +4,7 @@ Each entry is a function that creates the entities which its parameters name.
 """
 
 import base64
+import json
 
 from support.aws import READ_POLICY_JSON
 from support.callers import Caller, grpc_methods, trust_policy
@@ -574,6 +575,12 @@ def only_grpc(e: Entities) -> dict:
             "secret": PASSWORD,
         },
         "AuditService/DeleteSink": lambda: {"sink_name": "hook"},
+        "ChangeService/ApplyChangeSet": lambda: {
+            "steps": [
+                {"operation": "CreateUser", "parameters": json.dumps({"UserName": numbered("New")})}
+            ]
+        },
+        "ChangeService/Watch": dict,
         "DefinitionService/PutServiceDefinition": lambda: {
             "document": '{"prefix": "docs", "actions": {"Read": {"accessLevel": "Read"}}}'
         },

@@ -33,6 +33,7 @@ use crate::{
     record::{
         Tag, User,
         resource::{Resource, ResourceBody},
+        version::SAFE_DEFAULTS_VERSION,
     },
     state::caller::origins::Origins,
 };
@@ -192,6 +193,26 @@ impl ApplyContext<'_> {
     /// Writes a user under its lowercase name.
     fn put_user(&mut self, user: &User) {
         self.changes.put(Key::User(self.account_id, user.name.to_ascii_lowercase()), user);
+    }
+
+    /// Rewrites an entity whose policies or memberships change, so that its revision covers them.
+    fn raise_revision(&mut self, kind: EntityKind, lower: &str) -> Result<(), Rejection> {
+        if self.version < SAFE_DEFAULTS_VERSION {
+            return Ok(());
+        }
+        let (account, id) = (self.account, self.account_id);
+        match kind {
+            EntityKind::User => self.put_user(&account.require_user(lower)?.value),
+            EntityKind::Group => {
+                let group = &account.require_group(lower)?.value;
+                self.changes.put(Key::Group(id, lower.to_owned()), group);
+            }
+            EntityKind::Role => {
+                let role = &account.require_role(lower)?.value;
+                self.changes.put(Key::Role(id, lower.to_owned()), role);
+            }
+        }
+        Ok(())
     }
 
     fn delete_named(&mut self, kind: ResourceKind, name: &str) {

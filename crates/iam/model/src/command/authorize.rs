@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_policy::{Context, PrincipalKind};
+use tidegate_policy::{Budget, Context, PrincipalKind};
 
 use super::{
     ChangeSignIn, CredentialChange, CredentialKind, Effect, ImportAccessKey, LiftQuarantine,
@@ -111,6 +111,7 @@ pub(super) fn check_caller(
     envelope: &Envelope,
     command: &Command,
     time: u64,
+    budget: Budget<'_>,
 ) -> Result<(), Rejection> {
     let Some(caller) = &envelope.caller else {
         return Err(Rejection::denied("The request has no caller."));
@@ -161,7 +162,7 @@ pub(super) fn check_caller(
         Context::default()
     };
     let required = command.permissions(account);
-    check_permissions(&required, &resolved, &request_context)?;
+    check_permissions(&required, &resolved, &request_context, budget)?;
     let checked = &envelope.guardrail_digest;
     if !checked.is_empty() && **checked != guardrail_digest(&resolved.principal, &required) {
         let message = "The entity or the caller changed while the request was being authorized. \
@@ -175,11 +176,12 @@ fn check_permissions(
     required: &[RequiredPermission],
     resolved: &ResolvedCaller,
     request_context: &Context,
+    budget: Budget<'_>,
 ) -> Result<(), Rejection> {
     if required.is_empty() {
         return Err(cluster_only());
     }
-    reauthorize(required, resolved, request_context)
+    reauthorize(required, resolved, request_context, budget)
 }
 
 pub(super) fn cluster_only() -> Rejection {

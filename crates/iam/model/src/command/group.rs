@@ -2,18 +2,22 @@
 //! submodules have the commands that change a Raft group as a whole.
 
 pub(crate) mod batch;
+pub(crate) mod change_set;
 pub(crate) mod init;
 pub(crate) mod migration;
 pub(crate) mod time_reset;
 pub(crate) mod version;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message;
 use tidegate_base::AccountId;
+use tidegate_policy::{Budget, WorkLimit};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use super::{
-    Effect, VersionedReply,
+    Effect, OutcomeResult, VersionedReply,
     account::ApplyContext,
     authorize::check_caller,
     declaration::Declare,
@@ -23,6 +27,7 @@ use super::{
 use crate::{
     AccountState, ApplyOutput, Command, DirectoryState, ENTITY_BYTES_MAX, Envelope, GroupState,
     Key, LocalPlacement, Outcome, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, Reply,
+    permissions::APPLY_STEPS,
     record::version::{SAFE_DEFAULTS_VERSION, TEST_VERSION, TEST_VERSION_PREFIX},
     state::node_local::status::QuarantineSubject,
 };
@@ -89,7 +94,12 @@ pub(super) fn records(
 /// a committed entry that cannot be stored would permanently halt the Raft group on every voter.
 pub(super) fn check_sizes(records: &[Record], outcome: &Outcome) -> Result<(), Rejection> {
     let largest = records.iter().filter_map(|r| r.value.as_ref()).map(Bytes::len).max();
-    if largest.unwrap_or(0).max(outcome.encoded_len()) > ENTITY_BYTES_MAX {
+    let outcome_bytes = match &outcome.result {
+        // Each step was checked by itself, and the outcome can take several rows.
+        Some(OutcomeResult::Reply(VersionedReply { reply: Some(Reply::ChangeSet(_)), .. })) => 0,
+        _ => outcome.encoded_len(),
+    };
+    if largest.unwrap_or(0).max(outcome_bytes) > ENTITY_BYTES_MAX {
         return Err(Rejection::limit("EntityBytes", ENTITY_BYTES_MAX));
     }
     Ok(())
@@ -162,26 +172,41 @@ impl GroupState {
     }
 
     pub(super) fn execute(&self, entry: LogEntry<'_>) -> GroupResult {
-        let LogEntry { index, time, envelope } = entry;
-        check_request_id(envelope)?;
-        let command = envelope.supported_command(self.version())?;
+        check_request_id(entry.envelope)?;
+        let command = entry.envelope.supported_command(self.version())?;
         if let Some(result) = command.apply_to_group(self, entry) {
             return result;
         }
+        self.execute_in_account(entry, command, WorkLimit::new(APPLY_STEPS).budget())
+    }
+
+    fn require_account(&self, number: u64) -> Result<&AccountState, Rejection> {
+        let id = AccountId::from_u64(number).map_err(|e| Rejection::invalid(e.to_string()))?;
+        self.account(id).map(Arc::as_ref).ok_or_else(|| account_not_found(number))
+    }
+
+    /// Authorizes `command` within `budget` for the entry's caller, and returns what it writes in
+    /// the entry's account.
+    fn execute_in_account(
+        &self,
+        entry: LogEntry<'_>,
+        command: &Command,
+        budget: Budget<'_>,
+    ) -> GroupResult {
+        let LogEntry { index, time, envelope } = entry;
         let account_number = envelope.account;
-        let id =
-            AccountId::from_u64(account_number).map_err(|e| Rejection::invalid(e.to_string()))?;
-        // An account that is being erased no longer counts as existing but still has records.
-        let is_erase = matches!(command, Command::EraseAccount(_));
-        let found = if is_erase { self.accounts.get(&account_number) } else { self.account(id) };
-        let account = found.ok_or_else(|| account_not_found(account_number))?;
+        let account: &AccountState = match (command, self.accounts.get(&account_number)) {
+            // An account that is being erased no longer counts as existing but still has records.
+            (Command::EraseAccount(_), Some(account)) => account,
+            _ => self.require_account(account_number)?,
+        };
         let caller = envelope.caller.as_ref();
         if caller.is_some_and(|c| c.account == account_number && account.is_from_deleted_account(c))
         {
             let message = "The session is older than the account.";
             return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
         }
-        check_caller(account, envelope, command, time)?;
+        check_caller(account, envelope, command, time, budget)?;
         let effects = command.effects();
         let mut context = ApplyContext {
             account,
@@ -201,6 +226,9 @@ impl GroupState {
         context.apply_sign_in_effects(&effects);
         context.keep_sign_ins_ended(&effects);
         check_writes(account, &effects, &context.changes.writes)?;
+        if self.version() >= SAFE_DEFAULTS_VERSION && !matches!(command, Command::EraseAccount(_)) {
+            context.changes.add_touched(account);
+        }
         let placement = context.account.placement();
         Ok((records(origin(self.group), index, placement, context.changes.writes), reply))
     }

@@ -67,6 +67,9 @@ pub enum Reply {
     /// The result of creating an account in an organization.
     #[prost(message, tag = "354")]
     CreatedAccount(CreatedAccount),
+    /// The result of a change set.
+    #[prost(message, tag = "360")]
+    ChangeSet(StepReplies),
 }
 
 /// A reply or a rejection.
@@ -94,10 +97,16 @@ messages! {
     VersionedReply {
         reply: Option<Reply> = (
             oneof = "Reply",
-            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140, 230, 350, 351, 352, 353, 354"
+            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140, 230, 350, 351, 352, 353, 354, 360"
         );
         /// Log index at which the entity last changed. Used as its etag.
         revision: u64 = (uint64, tag = "16");
+    }
+
+    /// The replies to the steps of a change set.
+    StepReplies {
+        /// The replies in order. They share the set's revision, and have none of their own.
+        replies: Vec<VersionedReply> = (message, repeated, tag = "1");
     }
 }
 

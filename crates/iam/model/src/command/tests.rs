@@ -2,6 +2,7 @@
 //! records reproduces the state.
 
 mod administrator;
+mod change_sets;
 mod controls;
 mod declarations;
 mod imported_keys;
@@ -18,6 +19,7 @@ mod root_recovery;
 mod secrets;
 mod sinks;
 mod time_reset;
+mod touched;
 mod trusted;
 mod user_status;
 mod version;

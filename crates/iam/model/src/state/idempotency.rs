@@ -4,6 +4,9 @@
 //! and weight. It alone decides whether a request is a retry, and which records are evicted. A
 //! voter moves the records to its store ([`IdempotencyStore::take_changes`]), and reads one back
 //! before it applies a retry ([`IdempotencyStore::fetch`]). Other callers leave them in memory.
+//!
+//! The outcome of a change set can exceed a row. It then continues in further records, whose IDs
+//! extend the request's. They sort after the first one, and so are evicted after it.
 
 mod slots;
 
@@ -16,8 +19,8 @@ use prost::Message;
 
 use self::slots::{Slot, Slots};
 use crate::{
-    BadRecord, LocalRow, REQUEST_RETENTION_MILLIS, REQUEST_WEIGHT_BYTES, REQUESTS_MAX,
-    REQUESTS_PER_GROUP_MAX,
+    BadRecord, ENTITY_BYTES_MAX, LocalRow, REQUEST_RETENTION_MILLIS, REQUEST_WEIGHT_BYTES,
+    REQUESTS_MAX, REQUESTS_PER_GROUP_MAX,
     record::{node_local::CLOCK_SKEW_MAX_MILLIS, version::SAFE_DEFAULTS_VERSION},
 };
 
@@ -104,6 +107,12 @@ fn invalid_row() -> BadRecord {
     BadRecord("invalid idempotency record".to_owned())
 }
 
+/// Returns the ID of a record that continues an outcome. `time` tells it from those that an evicted
+/// request with the same ID has left.
+fn continuation_id(request_id: &str, time: u64, number: u32) -> String {
+    format!("{request_id}/{time}/{number}")
+}
+
 impl IdempotencyStore {
     fn slot(&self, account: u64, request_id: &str) -> Option<Slot> {
         self.accounts.get(&account)?.by_id.get(request_id)?.slot
@@ -115,8 +124,24 @@ impl IdempotencyStore {
         account: u64,
         request_id: &str,
     ) -> Option<Result<IdempotencyRecord, BadRecord>> {
-        let row = self.slots.get(self.slot(account, request_id)?);
-        Some(row.ok_or_else(invalid_row).and_then(|row| IdempotencyRecord::from_row(row)))
+        self.slot(account, request_id)?;
+        let read = |id: &str| -> Result<IdempotencyRecord, BadRecord> {
+            IdempotencyRecord::from_row(self.row(account, id).ok_or_else(invalid_row)?)
+        };
+        Some(read(request_id).and_then(|mut record| {
+            for id in self.continuations(account, request_id) {
+                record.outcome.extend(read(&id)?.outcome);
+            }
+            Ok(record)
+        }))
+    }
+
+    /// Returns the IDs of the records that continue a request's outcome, in order.
+    fn continuations(&self, account: u64, request_id: &str) -> Vec<String> {
+        let first = self.accounts.get(&account).and_then(|entries| entries.by_id.get(request_id));
+        let Some(first) = first else { return Vec::new() };
+        let ids = (1..u32::MAX).map(|number| continuation_id(request_id, first.time, number));
+        ids.take_while(|id| self.slot(account, id).is_some()).collect()
     }
 
     /// Returns the encoded record of a request, if it is in memory or was just fetched.
@@ -131,6 +156,20 @@ impl IdempotencyStore {
     ///
     /// Returns the error of `read`.
     pub fn fetch<E>(
+        &mut self,
+        account: u64,
+        request_id: &str,
+        mut read: impl FnMut(&[u8]) -> Result<Option<Bytes>, E>,
+    ) -> Result<bool, E> {
+        for id in self.continuations(account, request_id) {
+            if !self.fetch_row(account, &id, &mut read)? {
+                return Ok(false);
+            }
+        }
+        self.fetch_row(account, request_id, read)
+    }
+
+    fn fetch_row<E>(
         &mut self,
         account: u64,
         request_id: &str,
@@ -151,6 +190,19 @@ impl IdempotencyStore {
 
     /// Adds a record, and evicts expired or excess ones by the rules of an apply version.
     pub(crate) fn record(&mut self, mut record: IdempotencyRecord, version: u32) {
+        let rest = record.outcome.split_off(record.outcome.len().min(ENTITY_BYTES_MAX));
+        for (number, part) in (1..).zip(rest.chunks(ENTITY_BYTES_MAX)) {
+            let continuation = IdempotencyRecord {
+                request_id: continuation_id(&record.request_id, record.time, number),
+                outcome: part.to_vec(),
+                ..record.clone()
+            };
+            self.record_row(continuation, version);
+        }
+        self.record_row(record, version);
+    }
+
+    fn record_row(&mut self, mut record: IdempotencyRecord, version: u32) {
         let group_max = if version >= SAFE_DEFAULTS_VERSION {
             let extra_weight = record.encoded_len() / REQUEST_WEIGHT_BYTES;
             record.extra_weight = u32::try_from(extra_weight).unwrap_or(u32::MAX);

@@ -1,7 +1,7 @@
 //! Checks that a leader runs against its own view before it appends a proposal to the log.
 
 use tidegate_base::AccountId;
-use tidegate_consensus::Group;
+use tidegate_consensus::{ENTRY_MAX, Group, ProposeError};
 use tidegate_model::{
     Command, Envelope,
     command::{ResetTime, caller_kind},
@@ -12,6 +12,15 @@ use tidegate_service::{
 };
 
 use crate::cluster::ClusterHandle;
+
+/// Rejects a command that exceeds one row of the log, unless it is a change set. Only the apply
+/// version of change sets guarantees that every voter can store such an entry.
+pub(super) fn check_size(envelope: &Envelope, bytes: usize) -> Result<(), ServiceError> {
+    if bytes <= ENTRY_MAX || matches!(envelope.command, Some(Command::ChangeSet(_))) {
+        return Ok(());
+    }
+    Err(ServiceError::new(Reason::TooLarge, ProposeError::TooLarge(bytes).to_string()))
+}
 
 /// Rejects a command that is newer than the Raft group's apply version. A voter with an older build
 /// could skip the part that it cannot decode, and apply the rest.

@@ -6,36 +6,32 @@
 
 mod budget;
 mod delegated;
+mod entry;
+mod steps;
 
 use core::fmt::Display;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{AUTHORIZATION, USER_AGENT},
 };
 use parking_lot::Mutex;
-use prost::Message as _;
 use serde_json::{Map, Value, json};
 use tidegate_audit::{
     Event, Identity, OutboxEvent, Pool,
     redaction::{self, Redactor},
     truncate_text, uuid,
 };
-use tidegate_audit_log::{
-    Payer, Reservation,
-    administrator::{flag_administrator_change, flag_command, flag_external_access},
-    organization::flag_organization_change,
-};
+use tidegate_audit_log::{Payer, Reservation, administrator::flag_administrator_change};
 use tidegate_authn::merkle;
 use tidegate_aws_protocol::Code;
-use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{AccountState, Command, Envelope};
+use tidegate_model::AccountState;
 use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 
+pub(crate) use self::steps::StepTemplate;
 use super::facts::{self, KeyMembers};
 use crate::{
     condition_keys::requested_region,
@@ -49,8 +45,6 @@ use crate::{
 static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
 /// A voter uses the forwarding node's timestamp if it is within this many milliseconds of its own.
 const FORWARDED_SKEW_MAX_MS: u64 = 60_000;
-/// Upper bound on the key and length prefix of [`Envelope::audit`].
-const AUDIT_PREFIX_BYTES: usize = 8;
 /// The error code of a request whose client disconnected.
 const CANCELED: &str = "RequestCanceled";
 
@@ -86,6 +80,8 @@ struct Draft {
     /// True if the request's parameters cannot be recorded in full.
     is_too_large: bool,
     returns_secret: bool,
+    /// True for the dry run of a change set, and for its steps.
+    is_dry_run: bool,
     /// See [`AuditRecord::exempt_from_limits`].
     is_exempt: bool,
     /// See [`AuditRecord::also_record_as`].
@@ -191,13 +187,6 @@ impl AuditRecord {
         if is_too_large == Some(true) { Err(too_large()) } else { Ok(()) }
     }
 
-    /// Notes that `envelope` was applied. The record then stays complete even if the request fails.
-    pub(crate) fn note_applied(&self, envelope: &Envelope) {
-        if self.operation().kind == Kind::Write && carries_event(envelope) {
-            self.with_draft(|draft| draft.has_taken_effect = draft.is_in_log_entry);
-        }
-    }
-
     /// Records `responseElements`, if the operation's record has them.
     pub fn response(&self, redact: impl FnOnce(&mut Redactor) -> Members) {
         if !self.operation().records_response() {
@@ -289,64 +278,6 @@ impl AuditRecord {
         *self.draft.lock() = None;
     }
 
-    /// Encodes a Raft log entry that contains both the command and the event, so that they commit
-    /// together.
-    ///
-    /// # Errors
-    /// `DiskFull` if this node cannot write audit records; `LimitExceeded` if the entry has no room
-    /// for the whole event.
-    pub(crate) fn log_entry(&self, envelope: &Envelope) -> Result<Bytes, ServiceError> {
-        if !carries_event(envelope) || self.with_draft(|draft| draft.is_lookup) == Some(true) {
-            return Ok(envelope.to_bytes());
-        }
-        self.check_size()?;
-        let log = &self.api.audit_log;
-        self.check_room()?;
-        let audit = self.with_draft(|draft| {
-            // Other session operations only consume an MFA code, and are recorded when they finish.
-            let is_sign_in = matches!(envelope.command, Some(Command::SignIn(_)));
-            if self.operation().kind != Kind::Write && !is_sign_in {
-                return None;
-            }
-            if !matches!(draft.attribution, Attribution::Caller(_)) {
-                draft.event.abridge();
-            }
-            match draft.attribution {
-                Attribution::Caller(_) => self.describe(draft, true),
-                // Voters record every event in an entry, so it must fit the budget now.
-                Attribution::Unauthenticated
-                    if draft.is_in_log_entry || log.reserve_unauthenticated(&draft.event) => {}
-                Attribution::Unauthenticated | Attribution::Unknown => return None,
-            }
-            self.flag_command(&mut draft.event, envelope);
-            if draft.reservation.is_some() {
-                // The event has grown by its checks and resources.
-                draft.reservation = Some(Reservation::new(log, &draft.event));
-            }
-            let available_bytes =
-                ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
-            let audit = OutboxEvent::to_entry(&draft.event, self.api.cluster.me.0, available_bytes);
-            draft.is_in_log_entry |= audit.is_some();
-            Some(audit.ok_or_else(too_large))
-        });
-        Ok(match audit.flatten().transpose()? {
-            Some(audit) => envelope.to_bytes_with_audit(audit),
-            None => envelope.to_bytes(),
-        })
-    }
-
-    /// Adds the alarm facts that depend on the command.
-    fn flag_command(&self, event: &mut Event, envelope: &Envelope) {
-        let view = self.api.cluster.views.load();
-        flag_external_access(event, &view, envelope);
-        flag_organization_change(event, &view.directory, envelope);
-        let id = tidegate_base::AccountId::from_u64(envelope.account).ok();
-        let account = id.and_then(|id| view.account(id).ok());
-        if let Some((account, command)) = account.zip(envelope.command.as_ref()) {
-            flag_command(event, account, command);
-        }
-    }
-
     /// Derives the checks, resources, other account and alarm facts from what is known so far.
     fn describe(&self, draft: &mut Draft, succeeds: bool) {
         if draft.is_delegated {
@@ -367,8 +298,14 @@ impl AuditRecord {
             facts::other_account(operation, event, members, || self.api.audit_log.operator());
         event.shared_with = other.unwrap_or(0);
         if let Some(before) = own.filter(|_| succeeds) {
-            // A write gets here twice: before the change and after it.
-            let view = self.api.cluster.views.load();
+            // A write gets here twice: before the change and after it. Before a step of a change
+            // set, only its own view has the earlier steps.
+            let cluster = &self.api.cluster;
+            let view = if draft.is_in_log_entry {
+                cluster.views.load()
+            } else {
+                self.head.load_view(cluster)
+            };
             let account = view.account(before.id()).map_or(before, Arc::as_ref);
             flag_administrator_change(event, account);
         }
@@ -402,7 +339,7 @@ impl AuditRecord {
                 return Ok(());
             }
         };
-        let is_dry_run = draft.request.get(facts::DRY_RUN).is_some();
+        let is_dry_run = draft.is_dry_run || draft.request.get(facts::DRY_RUN).is_some();
         let failure = failure
             .or(is_dry_run.then_some(("DryRunOperation", "The request would have succeeded.")));
         self.describe(&mut draft, failure.is_none());
@@ -508,20 +445,6 @@ impl Draft {
             event.request = request;
         }
     }
-}
-
-/// Returns false for a recovery, which must always go through, and for the reservations that only
-/// accompany the actual change.
-fn carries_event(envelope: &Envelope) -> bool {
-    !matches!(
-        envelope.command,
-        Some(
-            Command::RecoverGroups(_)
-                | Command::ReserveAlias(_)
-                | Command::ReleaseAlias(_)
-                | Command::ReserveAccessKey(_)
-        )
-    )
 }
 
 fn too_large() -> ServiceError {

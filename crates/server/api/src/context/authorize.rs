@@ -8,7 +8,7 @@ use tidegate_service::{
     Caller, Reason, ServiceError, View, authorize_command, check_in, check_permissions, is_operator,
 };
 
-use super::{Context, ResourceRef};
+use super::{Context, ResourceRef, step::Pass};
 use crate::{
     consistency::{Consistency, ReadView},
     operation::{Flag, Kind},
@@ -20,7 +20,7 @@ use crate::{
 pub struct Authorized(());
 
 impl Context {
-    fn authorized(&self) -> Authorized {
+    pub(super) fn authorized(&self) -> Authorized {
         self.state.lock().is_authorized = true;
         Authorized(())
     }
@@ -237,7 +237,7 @@ impl Context {
         caller: &Caller,
         command: &Command,
     ) -> Result<Authorized, ServiceError> {
-        self.check_command(&self.api.cluster.views.load(), caller, command)?;
+        self.check_command(&self.command_view(), caller, command)?;
         Ok(Authorized(()))
     }
 
@@ -249,7 +249,10 @@ impl Context {
         command: &Command,
     ) -> Result<Caller, ServiceError> {
         let caller = self.revalidated(view, caller)?;
-        authorize_command(&caller, command)?;
+        // The command of a replayed step is never proposed.
+        if self.step.as_ref().is_none_or(|step| step.pass != Pass::Replay) {
+            authorize_command(&caller, command)?;
+        }
         self.authorized();
         Ok(caller)
     }

@@ -6,7 +6,8 @@ use tidegate_authn::payload_hash;
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
-    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, ResourceKind,
+    AccountState, Command, Envelope, GroupState, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind,
+    ResourceKind,
     command::{VersionedReply, caller_kind},
     permissions::guardrail_digest,
 };
@@ -37,7 +38,10 @@ const READ_BACK_BY_AWS_CLIENTS: [ResourceKind; 4] = [
 ];
 
 /// How often a write is authorized again because its caller or target changed in the meantime.
-const GUARDRAIL_RETRIES: usize = 8;
+pub(super) const GUARDRAIL_RETRIES: usize = 8;
+/// The log index of a command that is applied to a copy of the state. It is after every real index,
+/// with room for the offset that a migrated account adds.
+pub(super) const DRY_RUN_INDEX: u64 = u64::MAX / 2;
 
 /// The position of an entry in a Raft group's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +84,10 @@ impl Context {
         command: Command,
     ) -> futures::future::BoxFuture<'a, Result<CommitResult, ServiceError>> {
         // Boxed, so that its large future is not part of every handler's.
-        Box::pin(self.commit_command(caller, command))
+        match &self.step {
+            None => Box::pin(self.commit_command(caller, command)),
+            Some(link) => Box::pin(self.commit_step(link, caller, command)),
+        }
     }
 
     async fn commit_command(
@@ -156,7 +163,7 @@ impl Context {
 
     /// Rejects a trust policy that names an unknown service or account, and returns the view that
     /// was checked. A development cluster accepts an unknown account.
-    async fn check_trusted_principals(
+    pub(super) async fn check_trusted_principals(
         &self,
         mut view: Arc<View>,
         command: &Command,
@@ -186,16 +193,9 @@ impl Context {
         account: AccountId,
         envelope: Envelope,
     ) -> Result<VersionedReply, ServiceError> {
-        /// After every real index, with room for the offset that a migrated account adds.
-        const INDEX: u64 = u64::MAX / 2;
-        let mut state = view.groups.get(&view.group_of(account)?.0).cloned().ok_or_else(|| {
-            ServiceError::new(
-                Reason::ValidationError,
-                "the account's Raft group is not available on this node",
-            )
-        })?;
+        let mut state = group_state(view, account)?;
         let envelope = Envelope { request_id: String::new(), ..envelope };
-        Ok(state.apply(INDEX, self.now().0, &envelope).outcome.into_result()?)
+        Ok(state.apply(DRY_RUN_INDEX, self.now().0, &envelope).outcome.into_result()?)
     }
 
     /// Commits an authorized command to the directory, and waits until this node serves it.
@@ -300,6 +300,9 @@ impl Context {
         group: GroupId,
         envelope: &Envelope,
     ) -> Result<(LogPosition, VersionedReply), ServiceError> {
+        if self.step.is_some() {
+            return Err(ServiceError::internal("a step cannot commit outside its change set"));
+        }
         match self.api.history.get() {
             None => self.propose(group, envelope).await,
             Some(_) if self.is_probe() => Err(ServiceError::internal("a probe cannot commit")),
@@ -526,6 +529,14 @@ impl Context {
     }
 }
 
+/// Returns a copy of the state of an account's Raft group.
+pub(super) fn group_state(view: &View, account: AccountId) -> Result<GroupState, ServiceError> {
+    view.groups.get(&view.group_of(account)?.0).cloned().ok_or_else(|| {
+        let message = "the account's Raft group is not available on this node";
+        ServiceError::new(Reason::ValidationError, message)
+    })
+}
+
 /// Returns the envelope of a caller's command. It names the caller's account even for the
 /// directory: idempotency records are limited by account, so that a tenant evicts only its own.
 pub(crate) fn new_envelope(caller: &Caller, idempotency_key: &str, command: Command) -> Envelope {
@@ -551,7 +562,11 @@ fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
 }
 
 /// Replaces the scoped key in an error message with the key that the client knows.
-fn with_client_key(mut error: ServiceError, envelope: &Envelope, key: &str) -> ServiceError {
+pub(super) fn with_client_key(
+    mut error: ServiceError,
+    envelope: &Envelope,
+    key: &str,
+) -> ServiceError {
     error.message = error.message.replace(&envelope.request_id, key);
     error
 }

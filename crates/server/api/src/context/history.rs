@@ -177,7 +177,11 @@ impl Context {
         if self.operation().kind != Kind::Write || is_continued || history.is_internal(caller) {
             return None;
         }
-        let permissions = command.permissions(&caller.state);
+        let first = match command {
+            Command::ChangeSet(set) => set.steps.first()?.command.as_ref()?,
+            _ => command,
+        };
+        let permissions = first.permissions(&caller.state);
         let resource = permissions.first().map(|first| first.resource().to_owned());
         let operation = self.operation().action();
         Some(Write { operation, resource: resource.unwrap_or_default(), ..write })

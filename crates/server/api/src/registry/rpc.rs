@@ -13,23 +13,26 @@ use futures::{StreamExt as _, future::BoxFuture, stream};
 use prost::Message;
 use tidegate_proto::{
     DeclaredMethod,
+    change::v1::{ApplyChangeSetRequest, ApplyChangeSetResponse},
     gateway::v1::{MultiplexRequest, MultiplexResponse},
 };
 use tidegate_service::Reason;
 
-use super::{Route, operation};
+use super::{Route, aws, operation};
 pub use crate::ops::wire::MessageStream;
 use crate::{
     context::ClusterContext,
     error::ApiError,
     limits::streams::with_permit,
-    operation::{Flag, Kind, Operation},
+    operation::{Flag, Kind, Operation, Service},
     ops::{
         admin::{
             access_keys, accounts, backup, cluster, development, group_time, membership, migration,
             node, organization_members, quotas, recovery, spares,
         },
-        audit, compliance, decision, escalation, follower, gateway, hardware_tokens,
+        audit,
+        change_sets::{self, StepKind, StepRoute},
+        compliance, decision, escalation, follower, gateway, hardware_tokens,
         inbox::REVALIDATE_INTERVAL,
         propagation, quarantine, resources, service_definitions, sign_in, watch, workload,
     },
@@ -69,6 +72,24 @@ fn multiplex(
         is_carried.then_some((*path, operation, handler))
     });
     ready(gateway::multiplex(cx, input, methods))
+}
+
+fn apply_change_set(
+    cx: &ClusterContext,
+    request: ApplyChangeSetRequest,
+) -> BoxFuture<'_, Result<ApplyChangeSetResponse, ApiError>> {
+    Box::pin(change_sets::apply(cx, request, find_step))
+}
+
+/// Returns the operation that a step of a change set names, with or without its service's prefix.
+fn find_step(name: &str) -> Option<StepRoute> {
+    if let Some(route) = aws::find(Service::Iam, name.strip_prefix("iam:").unwrap_or(name)) {
+        return Some(StepRoute { operation: route.operation, kind: StepKind::Iam(route.handler) });
+    }
+    let name = name.strip_prefix("tidegate:").unwrap_or(name);
+    let (path, route) = ROUTES.iter().find(|(_, route)| route.operation.name == name)?;
+    let Handler::Unary(handler) = route.handler else { return None };
+    Some(StepRoute { operation: route.operation, kind: StepKind::Rpc(path, handler) })
 }
 
 fn decode<T: Message + Default>(message: Bytes) -> Result<T, ApiError> {
@@ -196,6 +217,7 @@ handlers! {
     Follow => follower::follow;
 
     // ChangeService
+    ApplyChangeSet => apply_change_set;
     Watch => watch::watch;
 
     // GatewayService

@@ -59,6 +59,19 @@ fn flags_are_consistent() {
         // Nothing would limit the body of a stream from an unauthenticated client.
         assert!(!row.has(Flag::StreamingInput) || !row.has(Flag::Unsigned), "{row:?}");
         assert!(!changes_nothing || !row.has(Flag::CrossAccount), "{row:?}");
+        // A step skips the parts of the pipeline that other flags select.
+        let is_plain = |flag: &Flag| {
+            matches!(
+                flag,
+                Flag::Step
+                    | Flag::Revocation
+                    | Flag::OmitResponse
+                    | Flag::ChangesIdentityPolicies
+                    | Flag::ChangesPolicyDocument
+            )
+        };
+        let is_plain_write = row.kind == Kind::Write && row.flags.iter().all(is_plain);
+        assert!(is_plain_write || !row.has(Flag::Step), "{row:?}");
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use prost_reflect::{DynamicMessage, Value};
 use tidegate_api::{
-    ApiError, ClusterContext, Context, Flag, Kind,
+    ApiError, ClusterContext, Context, Flag, Kind, audit,
     ops::wire::{self, MessageStream},
     pipeline::Codec,
     registry::{aws, rpc},
@@ -16,7 +16,6 @@ use tidegate_aws_protocol::Fields;
 use tidegate_cluster::Cluster;
 
 use super::{
-    audit,
     framing::{self, ResponseBody},
     routes::{Handler, Method},
     status, transcode,
@@ -98,7 +97,7 @@ impl GrpcCodec {
         let malformed = |error| ApiError::invalid(format!("invalid message: {error}"));
         let request =
             DynamicMessage::decode(method.descriptor.input(), message).map_err(malformed)?;
-        audit::record_request(cx, &request);
+        cx.audit().request_message(&request);
         for (field, value) in request.fields() {
             match (field.name(), value) {
                 ("consistency", Value::Message(message)) => {
@@ -131,7 +130,7 @@ async fn dispatch(
         Input::Unary(handler, request) => {
             let response = handler(cx, request).await?;
             if method.operation.records_response() {
-                audit::record_encoded_response(cx, method.descriptor.output(), &response);
+                cx.audit().encoded_response(method.descriptor.output(), &response);
             }
             ResponseBody::unary(&response)
         }
@@ -144,7 +143,7 @@ async fn dispatch(
                     return Ok(ResponseBody::streaming(stream::empty().boxed()));
                 };
                 if let Ok(first) = &first {
-                    audit::record_encoded_response(cx, output, first);
+                    cx.audit().encoded_response(output, first);
                 }
                 responses = stream::iter([first]).chain(responses).boxed();
             }
@@ -157,7 +156,7 @@ async fn dispatch(
             let output = handler(cx, &input).await?;
             let response = transcode::to_message(&method.descriptor.output(), &output)?;
             let encoded = transcode::encode_response(cx, &response)?;
-            audit::record_response(cx, &response);
+            cx.audit().response_message(&response);
             ResponseBody::unary(&encoded)
         }
     }

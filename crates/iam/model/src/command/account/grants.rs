@@ -169,7 +169,7 @@ impl Apply for Attach {
                 cx.changes.put(key, &Edge { created: cx.time });
             }
             (false, true) => cx.changes.delete(key),
-            (true, true) => {}
+            (true, true) => return Ok(Reply::Done(true)),
             (false, false) if policy_name(&self.arn).is_none() => {
                 return Err(Rejection::invalid_arn(&self.arn));
             }
@@ -177,6 +177,7 @@ impl Apply for Attach {
                 return Err(Rejection::not_found(format!("Policy {} was not found.", self.arn)));
             }
         }
+        cx.raise_revision(kind, &lower)?;
         Ok(Reply::Done(true))
     }
 
@@ -209,6 +210,7 @@ impl Apply for PutInline {
                 return Err(Rejection::not_found(message));
             }
             cx.changes.delete(key);
+            cx.raise_revision(kind, &lower)?;
             return Ok(Reply::Done(true));
         }
         let max = match kind {
@@ -229,6 +231,7 @@ impl Apply for PutInline {
         }
         cx.changes
             .put(key, &InlinePolicy { name: self.policy.clone(), document: self.document.clone() });
+        cx.raise_revision(kind, &lower)?;
         Ok(Reply::Done(true))
     }
 

@@ -108,16 +108,19 @@ impl Apply for Membership {
         let (group, user) =
             (group.value.name.to_ascii_lowercase(), user.value.name.to_ascii_lowercase());
         let is_member = cx.account.groups_of(&user).any(|g| **g == *group);
+        let key = Key::Member(cx.account_id, group.clone(), user.clone());
         match (self.member, is_member) {
             (true, false) => {
                 if cx.account.groups_of(&user).count() >= GROUPS_PER_USER_MAX {
                     return Err(Rejection::limit("GroupsPerUser", GROUPS_PER_USER_MAX));
                 }
-                cx.changes.put(Key::Member(cx.account_id, group, user), &Edge { created: cx.time });
+                cx.changes.put(key, &Edge { created: cx.time });
             }
-            (false, true) => cx.changes.delete(Key::Member(cx.account_id, group, user)),
-            (true, true) | (false, false) => {}
+            (false, true) => cx.changes.delete(key),
+            (true, true) | (false, false) => return Ok(Reply::Done(true)),
         }
+        cx.raise_revision(EntityKind::User, &user)?;
+        cx.raise_revision(EntityKind::Group, &group)?;
         Ok(Reply::Done(true))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Declaration, since};
 use crate::command::{
-    AccountMove, ChangeRegistration,
+    AccountMove, ChangeRegistration, ChangeSet,
     Effect::{self, ChangesGuardrail},
     MembershipChange, MigrationStep, OrganizationChange,
     OrganizationRef::{Id, ManagedBy},
@@ -13,6 +13,7 @@ declare! {
     InitAccount(_) => since(1, [Effect::WholeAccount]),
     // Each command of a batch is checked against its own declaration when it is applied.
     Batch(_) => since(1, []),
+    ChangeSet(c) => change_set(c),
     Migrate(c) => migration_step(c.step.as_ref()?),
     RaiseVersion(_) => since(1, []),
     ResetTime(_) => since(1, []),
@@ -147,4 +148,13 @@ fn organization_change(manager: u64, change: &OrganizationChange) -> Declaration
             since(1, [ChangesGuardrail(text)])
         }
     }
+}
+
+/// A set needs the latest version that any step needs. Each step's effects apply to that step only.
+fn change_set(set: &ChangeSet) -> Option<Declaration<'_>> {
+    let mut version = 3;
+    for step in &set.steps {
+        version = step.command.as_ref()?.declare()?.version.max(version);
+    }
+    Some(since(version, []))
 }

@@ -20,8 +20,8 @@ pub(super) struct Slots {
     free: Vector<Range<Slot>>,
     /// The rows that differ from the stored ones. `None` marks a deletion.
     changes: OrdMap<Slot, Option<Bytes>>,
-    /// The last row that was read from the store.
-    fetched: Option<(Slot, Bytes)>,
+    /// The rows that were read from the store since the changes were last taken.
+    fetched: OrdMap<Slot, Bytes>,
 }
 
 impl Slots {
@@ -29,12 +29,12 @@ impl Slots {
     pub(super) fn get(&self, slot: Slot) -> Option<&Bytes> {
         match self.changes.get(&slot) {
             Some(row) => row.as_ref(),
-            None => self.fetched.as_ref().filter(|(other, _)| *other == slot).map(|(_, row)| row),
+            None => self.fetched.get(&slot),
         }
     }
 
     pub(super) fn set_fetched(&mut self, slot: Slot, row: Bytes) {
-        self.fetched = Some((slot, row));
+        self.fetched.insert(slot, row);
     }
 
     /// Puts a row into a free slot.
@@ -75,7 +75,7 @@ impl Slots {
 
     /// Drops all rows from memory, and returns the changed ones.
     pub(super) fn take_changes(&mut self) -> OrdMap<Slot, Option<Bytes>> {
-        self.fetched = None;
+        self.fetched.clear();
         core::mem::take(&mut self.changes)
     }
 }

@@ -4,38 +4,51 @@ use prost_reflect::{
     DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage as _, Value,
 };
 use serde_json::{Map, Value as Json, json};
-use tidegate_api::Context;
 use tidegate_audit::redaction::{self, Redactor};
 use tidegate_base::UnixMillis;
 
-/// Records a message as `requestParameters`.
-pub(super) fn record_request(cx: &Context, request: &DynamicMessage) {
-    cx.audit().request(|redactor| Converter::new(cx, redactor).message(request));
-}
+use super::record::AuditRecord;
 
-/// Records a message as `responseElements`, if the operation's record has them.
-pub(super) fn record_response(cx: &Context, response: &DynamicMessage) {
-    cx.audit().response(|redactor| Converter::new(cx, redactor).message(response));
-}
+const CHANGE_SET_REQUEST: &str = "tidegate.change.v1.ApplyChangeSetRequest";
 
-/// Like [`record_response`], for an encoded message.
-pub(super) fn record_encoded_response(cx: &Context, descriptor: MessageDescriptor, encoded: &[u8]) {
-    if has_members(&descriptor)
-        && let Ok(response) = DynamicMessage::decode(descriptor, encoded)
-    {
-        record_response(cx, &response);
+impl AuditRecord {
+    /// Records a message as `requestParameters`.
+    pub fn request_message(&self, request: &DynamicMessage) {
+        let service = self.service_name();
+        self.request(|redactor| Converter { redactor, service }.message(request));
+    }
+
+    /// Records a message as `responseElements`, if the operation's record has them.
+    pub fn response_message(&self, response: &DynamicMessage) {
+        let service = self.service_name();
+        self.response(|redactor| Converter { redactor, service }.message(response));
+    }
+
+    /// Like [`Self::response_message`], for an encoded message.
+    pub fn encoded_response(&self, descriptor: MessageDescriptor, encoded: &[u8]) {
+        if has_members(&descriptor)
+            && let Ok(response) = DynamicMessage::decode(descriptor, encoded)
+        {
+            self.response_message(&response);
+        }
     }
 }
 
 /// Returns true if any field of the message is recorded.
-pub(super) fn has_members(descriptor: &MessageDescriptor) -> bool {
+pub fn has_members(descriptor: &MessageDescriptor) -> bool {
     descriptor.fields().any(|field| is_member(&field))
 }
 
 /// Consistency tokens are recorded in `additionalEventData` instead. A gateway client's request
-/// contains its credentials.
+/// contains its credentials. The steps of a change set have records of their own, and its
+/// preconditions appear as permission checks.
 fn is_member(field: &FieldDescriptor) -> bool {
-    !matches!(field.name(), "metadata" | "consistency_metadata" | "consistency" | "signed_request")
+    let is_change_set_list = field.is_list() && field.full_name().starts_with(CHANGE_SET_REQUEST);
+    !is_change_set_list
+        && !matches!(
+            field.name(),
+            "metadata" | "consistency_metadata" | "consistency" | "signed_request"
+        )
 }
 
 /// Converts messages to `CloudTrail`'s format.
@@ -45,11 +58,7 @@ struct Converter<'a> {
     service: &'static str,
 }
 
-impl<'a> Converter<'a> {
-    fn new(cx: &Context, redactor: &'a mut Redactor) -> Self {
-        Self { redactor, service: cx.operation().service.name() }
-    }
-
+impl Converter<'_> {
     fn message(&mut self, message: &DynamicMessage) -> Map<String, Json> {
         message
             .fields()
