@@ -76,6 +76,7 @@ pub use state::{
     },
     group::{GroupState, LocalPlacement},
     idempotency::IdempotencyStore,
+    subjects::Subject,
     tenant_cache::TenantCache,
 };
 pub use validate::DUPLICATE_TAG_KEYS;
@@ -132,7 +133,7 @@ pub mod mfa {
 /// Records that any node can write without consensus: quarantines, session revocations and uses.
 pub mod node_local {
     pub use crate::{
-        record::node_local::{checkpoint::*, follower::*, key::*, *},
+        record::node_local::{checkpoint::*, follower::*, key::*, watch::*, *},
         state::node_local::{rules::*, status::*, *},
     };
 }
