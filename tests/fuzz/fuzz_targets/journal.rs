@@ -193,7 +193,9 @@ fn apply_body(mut rows: Rows, mut body: &[u8]) -> Option<Rows> {
 fn check_frame(crash: &Crash, body: &[u8]) {
     let number = crash.disk.newest_journal();
     let mut files = crash.disk.files();
-    let journal = &mut files.get_mut(&format!("journal-{number}")).expect("it exists").contents;
+    let file = files.get_mut(&format!("journal-{number}")).expect("it exists");
+    file.contents.truncate(file.end_of_frames());
+    let journal = &mut file.contents;
     let position = [number, journal.len() as u64].map(u64::to_le_bytes).concat();
     journal.extend(u32::try_from(body.len()).expect("inputs are short").to_le_bytes());
     journal.extend(crc32fast::hash(&[&position, body].concat()).to_le_bytes());

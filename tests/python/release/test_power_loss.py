@@ -19,7 +19,8 @@ PUT, LOG_TREE = 1, 4
 def log_rows(journal: bytes) -> Iterator[tuple[int, int]]:
     """Yields the start of the frame and the end of the row for each Raft log entry."""
     frame = HEADER_BYTES
-    while frame < len(journal):
+    # Zeros follow the last frame.
+    while any(journal[frame : frame + 4]):
         at = frame + 8
         end = at + struct.unpack_from("<I", journal, frame)[0]
         while at < end:

@@ -49,11 +49,14 @@ pub(crate) fn discard(store: &NodeStore, group: GroupId) -> Result<Batch, StoreE
 }
 
 /// Deletes the partial states that a restart has left behind.
-pub(crate) fn discard_partial(store: &NodeStore) -> Result<(), StoreError> {
-    for (group, _) in store.group_rows(PARTIAL_KEY)? {
-        store.engine().apply(&discard(store, group)?)?;
+///
+/// Returns true if there was anything to discard.
+pub(crate) fn discard_partial(store: &NodeStore) -> Result<bool, StoreError> {
+    let partial = store.group_rows(PARTIAL_KEY)?;
+    for (group, _) in &partial {
+        store.engine().apply(&discard(store, *group)?)?;
     }
-    Ok(())
+    Ok(!partial.is_empty())
 }
 
 /// Clears the record, in the batch that completes the group's state or in a later one.

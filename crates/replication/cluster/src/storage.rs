@@ -25,6 +25,7 @@ use crate::{
     trust::{self, Cause, Trust, Untrusted, voters_file::KnownVoters},
 };
 
+#[cfg(test)]
 pub(crate) use load::load;
 
 /// Store key of the id of the node that owns the store.
@@ -163,12 +164,13 @@ impl Loader<'_> {
         if cause.is_disk_fault() {
             let engine = Arc::new(MemoryEngine::default());
             engine.apply(&trust::replacement_rows())?;
-            return Ok((self.load(self.open_store(engine)?).await?, rejected));
+            let (store, scan) = self.open_store(engine)?;
+            return Ok((self.load(store, scan).await?, rejected));
         }
         // The cluster has already confirmed that it does not need this store.
         rejected.set_aside(self.platform.real_wall())?;
-        let store = self.open_store(Arc::clone(&disk).open()?)?;
-        Ok((self.load(store).await?, trust(None)))
+        let (store, scan) = self.open_store(Arc::clone(&disk))?;
+        Ok((self.load(store, scan).await?, trust(None)))
     }
 
     /// Verifies and loads the disk's store. If it is not trusted, it is closed again.
@@ -181,12 +183,12 @@ impl Loader<'_> {
                 return Ok(Err(untrusted));
             }
             let started_at = self.platform.monotonic();
-            let store = self.open_store(Arc::clone(disk).open()?)?;
+            let (store, scan) = self.open_store(Arc::clone(disk))?;
             let elapsed = self.platform.monotonic().saturating_sub(started_at);
             tracing::info!(?elapsed, "opened and verified the store");
             match Untrusted::read_legacy_mark(&store)? {
                 Some(untrusted) => Ok(Err(untrusted)),
-                None => self.load(store).await.map(Ok),
+                None => self.load(store, scan).await.map(Ok),
             }
         };
         match verify_and_load.await {
@@ -197,21 +199,22 @@ impl Loader<'_> {
         }
     }
 
-    fn open_store(&self, engine: Arc<dyn Engine>) -> Result<NodeStore, StoreError> {
+    fn open_store(&self, disk: Arc<dyn Disk>) -> Result<(NodeStore, load::Scan), StoreError> {
+        let (engine, scan) = load::open(disk, self.platform.has_threads())?;
         let committer = if self.is_diskless {
             Committer::inline(Arc::clone(&engine))
         } else {
             Committer::threaded(Arc::clone(&engine))?
         };
-        NodeStore::open(engine, committer)
+        Ok((NodeStore::open(engine, committer)?, scan))
     }
 
-    async fn load(&self, store: NodeStore) -> Result<Loaded, OpenError> {
+    async fn load(&self, store: NodeStore, scan: load::Scan) -> Result<Loaded, OpenError> {
         let started_at = self.platform.monotonic();
         // Fails on a full disk. The commits of a start would wait for space, with no port open.
         store.committer().try_sync().await?;
         claim(self.config, self.key, &store).await?;
-        let (view, digests) = load(&store, self.platform.has_threads())?;
+        let (view, digests) = load::finish(&store, scan, self.platform.has_threads())?;
         let elapsed = self.platform.monotonic().saturating_sub(started_at);
         tracing::info!(?elapsed, "loaded the store");
         Ok(Loaded { store, view, digests })

@@ -3,20 +3,28 @@
 //! On Linux, sled's `flush` starts write-back but does not wait for the device. A sync therefore
 //! also calls `sync_data` on a second descriptor of the database file. `flush_async` is never used
 //! because it hangs under load.
+//!
+//! The database is rewritten from time to time, and each copy has a number. Copy 0 is in the data
+//! directory itself, and copy N in `db-N`.
 
 use core::{fmt::Debug, ops::Bound, panic::AssertUnwindSafe};
-use std::{fs::File, io, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    path::Path,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
     StoreError,
-    files::{Directory, Files, LOCK_ATTEMPTS, LOCK_PAUSE, damaged, io_error, sync_directory},
+    files::{self, Directory, Files, LOCK_ATTEMPTS, LOCK_PAUSE, damaged, io_error, sync_directory},
 };
 
 /// The name of sled's main file.
-pub(crate) const DATABASE_FILE: &str = "db";
+const DATABASE_FILE: &str = "db";
 /// Segment size of the database file. This is part of the format and cannot change for an existing
 /// store.
 ///
@@ -42,24 +50,65 @@ pub trait Database: Send + Sync + Debug + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
     /// Returns the rows in a range, which must not end before it starts.
     fn range(&self, range: (Bound<Bytes>, Bound<Bytes>)) -> RowIterator<'_>;
-    /// Writes a row, or deletes it if `value` is `None`.
-    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<(), StoreError>;
+    /// Writes a row, or deletes it if `value` is `None`. Returns the previous value's length.
+    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<usize>, StoreError>;
     /// Makes all earlier writes durable.
     fn sync(&self) -> Result<(), StoreError>;
 }
 
-/// Returns true for one of sled's files.
-pub(crate) fn is_database_file(name: &str) -> bool {
-    matches!(name, DATABASE_FILE | "conf" | "blobs") || name.starts_with("snap.")
+/// Returns the size that a row counts for, given the length of its value. A missing row has none.
+pub(crate) fn row_bytes(key: &[u8], value_length: Option<usize>) -> u64 {
+    value_length.map_or(0, |length| (key.len() + length + ROW_OVERHEAD) as u64)
+}
+
+/// Returns the number of the copy to which an entry of the data directory belongs.
+pub(crate) fn copy_of(name: &str) -> Option<u64> {
+    if matches!(name, DATABASE_FILE | "conf" | "blobs") || name.starts_with("snap.") {
+        return Some(0);
+    }
+    name.strip_prefix("db-")?.parse().ok()
+}
+
+/// Returns the numbers of the copies that have any file.
+pub(crate) fn copies(files: &dyn Files) -> Result<BTreeSet<u64>, StoreError> {
+    Ok(files.list()?.iter().filter_map(|name| copy_of(name)).collect())
+}
+
+/// Returns the path of a copy's main file, relative to the data directory.
+pub(crate) fn file_name(copy: u64) -> String {
+    if copy == 0 { DATABASE_FILE.to_owned() } else { format!("db-{copy}/{DATABASE_FILE}") }
+}
+
+/// Removes the files of all copies except `kept`.
+pub(crate) fn remove_other_copies(directory: &Directory, kept: u64) -> Result<(), StoreError> {
+    for name in directory.list()? {
+        if copy_of(&name).is_none_or(|copy| copy == kept) {
+            continue;
+        }
+        let path = directory.path(&name);
+        if path.is_dir() {
+            fs::remove_dir_all(&path).map_err(|e| io_error(&path, &e))?;
+            sync_directory(&directory.path)?;
+        } else {
+            directory.remove(&name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the error for a copy whose pages contradict each other.
+pub(crate) fn inconsistent(files: &dyn Files, copy: u64) -> StoreError {
+    damaged(files, &file_name(copy), "has inconsistent pages")
 }
 
 /// Runs `read`, and reports a panic as damage. sled panics on some inconsistent pages.
 pub(crate) fn catch_panic<T>(
     files: &dyn Files,
+    copy: u64,
     read: impl FnOnce() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
     std::panic::catch_unwind(AssertUnwindSafe(read))
-        .unwrap_or_else(|_| Err(damaged(files, DATABASE_FILE, "has inconsistent pages")))
+        .unwrap_or_else(|_| Err(inconsistent(files, copy)))
 }
 
 /// A sled database.
@@ -100,30 +149,37 @@ fn from_sled_error(directory: &Path, error: &sled::Error) -> StoreError {
 }
 
 impl Sled {
-    /// Opens or creates the database. This writes to its files.
+    /// Opens or creates a copy of the database. This writes to its files.
     pub(crate) fn open(
         directory: &Directory,
+        copy: u64,
         cache_bytes: u64,
         has_fsync: bool,
     ) -> Result<Self, StoreError> {
-        for name in directory.list()? {
+        let main_file = directory.path(&file_name(copy));
+        let path = main_file.parent().unwrap_or(&directory.path);
+        let names = if path.exists() { files::list(path)? } else { Vec::new() };
+        for name in names {
+            let file = path.join(&name);
             if name.starts_with("snap.") && name.ends_with(".generating") {
                 // A full disk leaves a partial snapshot, which sled would mistake for the newest
                 // one. The previous snapshot is still there.
-                directory.remove(&name)?;
-            } else if is_database_file(&name) && name != "blobs" {
+                fs::remove_file(&file).map_err(|e| io_error(&file, &e))?;
+            } else if copy_of(&name) == Some(0) && name != "blobs" {
                 // sled takes a read error for the end of its log, and overwrites what follows.
                 // It also does not say which file it could not read.
-                check_readable(&directory.path(&name))?;
+                check_readable(&file)?;
             }
         }
-        let path = &*directory.path;
         let db = open_locked(path, cache_bytes)?;
         db.flush().map_err(|e| from_sled_error(path, &e))?;
         let open = |name| File::open(path.join(name)).map_err(|e| io_error(&path.join(name), &e));
         // sled syncs neither its configuration file nor the directory.
         open("conf")?.sync_all().map_err(|e| io_error(path, &e))?;
         sync_directory(path)?;
+        if copy > 0 {
+            sync_directory(&directory.path)?;
+        }
         let file = open(DATABASE_FILE)?;
         Ok(Self { db, file, path: path.into(), has_fsync, unsynced_bytes: Mutex::default() })
     }
@@ -168,18 +224,21 @@ impl Database for Sled {
         }))
     }
 
-    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<(), StoreError> {
+    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<usize>, StoreError> {
         let before = match value {
             Some(value) => self.db.insert(&**key, &**value),
             None => self.db.remove(&**key),
         };
-        before.map_err(|e| from_sled_error(&self.path, &e))?;
+        let before = before.map_err(|e| from_sled_error(&self.path, &e))?;
         let is_due = {
             let mut bytes = self.unsynced_bytes.lock();
             *bytes += key.len() + value.map_or(0, Bytes::len) + ROW_OVERHEAD;
             *bytes >= SYNC_INTERVAL_BYTES
         };
-        if is_due { self.sync_file() } else { Ok(()) }
+        if is_due {
+            self.sync_file()?;
+        }
+        Ok(before.map(|value| value.len()))
     }
 
     fn sync(&self) -> Result<(), StoreError> {

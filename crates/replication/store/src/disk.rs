@@ -9,17 +9,20 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use prost::Message;
+use tidegate_replica::Record;
 
 use crate::{
-    Batch, Engine, MemoryEngine, Rows, SledEngine, SledOptions, StoreError, Tree,
-    database::{Database, Sled, catch_panic, is_database_file},
+    Batch, Committer, Engine, MemoryEngine, NodeStore, Rows, SledEngine, SledOptions, StoreError,
+    Tree,
+    database::{self, Database, Sled, catch_panic},
     decode_row, encode_row,
     files::{self, Directory, Files, io_error, sync_directory},
     format,
     journal::{self, SYNCED_FILE},
     keys::{self, full_key},
-    manifest::MANIFEST_FILE,
+    manifest::{MANIFEST_FILE, Manifest},
     overlay::Layer,
+    rows,
 };
 
 /// The subdirectory of a data directory that has one directory for each store that was set aside.
@@ -37,6 +40,18 @@ pub trait Disk: Send + Sync + Debug + 'static {
     ///
     /// [`StoreError::Corrupt`] if the store is damaged.
     fn open(self: Arc<Self>) -> Result<Arc<dyn Engine>, StoreError>;
+
+    /// Like [`Self::open`], and calls `visit` with every record in key order. A real disk does both
+    /// in one scan, so the records must not be used unless this succeeds.
+    fn open_with_records(
+        self: Arc<Self>,
+        visit: &mut dyn FnMut(Record),
+    ) -> Result<Arc<dyn Engine>, StoreError> {
+        let engine = self.open()?;
+        let committer = Committer::inline(Arc::clone(&engine));
+        NodeStore::open(Arc::clone(&engine), committer)?.for_each_record(visit)?;
+        Ok(engine)
+    }
 
     /// Returns the small files beside the store, or `None` if nothing outlasts the process.
     fn files(&self) -> Option<&dyn Files>;
@@ -102,7 +117,7 @@ pub struct DataDirectory {
 
 /// Returns true for a file that belongs to the store. The audit log's do not.
 fn is_store_file(name: &str) -> bool {
-    is_database_file(name)
+    database::copy_of(name).is_some()
         || name.starts_with("journal-")
         || [MANIFEST_FILE, SYNCED_FILE, UNTRUSTED_FILE].contains(&name)
 }
@@ -134,7 +149,7 @@ impl DataDirectory {
             self.move_files(&plan.name)?;
             files.replace(PLAN_FILE, &encode_row(&Plan { is_moved: true, ..plan }))?;
         }
-        let engine = SledEngine::open_directory(&self.directory, self.options)?;
+        let engine = SledEngine::open_directory(&self.directory, self.options, &mut |_, _| Ok(()))?;
         engine.apply(&batch)?;
         engine.sync()?;
         files.remove(PLAN_FILE)
@@ -160,13 +175,14 @@ impl DataDirectory {
         format::reset(files)
     }
 
-    /// Adds the database's rows in these ranges to `rows`. Each range ends at the first damage.
+    /// Adds a copy's rows in these ranges to `rows`. Each range ends at the first damage.
     fn salvage_database(
         &self,
+        copy: u64,
         ranges: &[(Bound<Bytes>, Bound<Bytes>)],
         rows: &mut Layer,
     ) -> Result<(), StoreError> {
-        let database = Sled::open(&self.directory, self.options.cache_bytes, false)?;
+        let database = Sled::open(&self.directory, copy, self.options.cache_bytes, false)?;
         for range in ranges {
             for row in database.range(range.clone()) {
                 let (key, value) = match row {
@@ -185,7 +201,15 @@ impl DataDirectory {
 
 impl Disk for DataDirectory {
     fn open(self: Arc<Self>) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(SledEngine::open_directory(&self.directory, self.options)?))
+        Ok(Arc::new(SledEngine::open_directory(&self.directory, self.options, &mut |_, _| Ok(()))?))
+    }
+
+    fn open_with_records(
+        self: Arc<Self>,
+        visit: &mut dyn FnMut(Record),
+    ) -> Result<Arc<dyn Engine>, StoreError> {
+        let mut decode = |key, row: &Bytes| rows::read(key, row).map(&mut *visit);
+        Ok(Arc::new(SledEngine::open_directory(&self.directory, self.options, &mut decode)?))
     }
 
     fn files(&self) -> Option<&dyn Files> {
@@ -204,11 +228,20 @@ impl Disk for DataDirectory {
         };
         let ranges: Vec<_> = prefixes.iter().map(range).collect();
         let mut rows = Layer::new();
-        match catch_panic(&*self.directory, || self.salvage_database(&ranges, &mut rows)) {
-            Err(error @ StoreError::Corrupt(_)) => {
-                tracing::warn!(%error, "failed to read the old database");
+        // The manifest may be what is wrong, so it decides only which copy takes precedence.
+        let current = Manifest::read(&*self.directory).ok().map(|manifest| manifest.copy);
+        let mut copies: Vec<u64> = database::copies(&*self.directory)?.into_iter().collect();
+        copies.sort_by_key(|copy| Some(*copy) == current);
+        for copy in copies {
+            let mut found = Layer::new();
+            let read = || self.salvage_database(copy, &ranges, &mut found);
+            match catch_panic(&*self.directory, copy, read) {
+                Err(error @ StoreError::Corrupt(_)) => {
+                    tracing::warn!(%error, "failed to read the old database");
+                }
+                result => result?,
             }
-            result => result?,
+            rows.append(&mut found);
         }
         rows.extend(journal::salvage(&*self.directory)?);
         let live = |(key, row): (&Bytes, &Option<Bytes>)| Some((key.slice(1..), row.clone()?));

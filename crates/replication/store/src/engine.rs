@@ -96,6 +96,9 @@ pub trait Engine: Send + Sync + core::fmt::Debug + 'static {
     fn write_out(&self) -> Result<(), StoreError> {
         Ok(())
     }
+    /// Lets the engine reclaim disk space in the background. Version 0.2 cannot open the store
+    /// after that, so call this only once a rollback is no longer possible.
+    fn start_reclaiming(&self) {}
     /// Returns `true` while a sync would not return. Only the simulator overrides this, because its
     /// single thread must not block.
     fn is_hung(&self) -> bool {

@@ -116,6 +116,10 @@ impl<E: Engine> Engine for FaultyEngine<E> {
         self.inner.sync()
     }
 
+    fn start_reclaiming(&self) {
+        self.inner.start_reclaiming();
+    }
+
     fn is_nearly_full(&self) -> bool {
         self.state.lock().faults.full || self.inner.is_nearly_full()
     }

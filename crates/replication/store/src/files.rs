@@ -40,6 +40,8 @@ pub trait Files: Send + Sync + Debug + 'static {
     fn open(&self, name: &str) -> Result<Box<dyn DataFile>, StoreError>;
     /// Creates or replaces a file, atomically and durably.
     fn replace(&self, name: &str, contents: &[u8]) -> Result<(), StoreError>;
+    /// Renames a file, atomically and durably. This replaces any file with the new name.
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError>;
     /// Durably removes a file, if it exists.
     fn remove(&self, name: &str) -> Result<(), StoreError>;
     /// Returns the free disk space in bytes, or `None` if it is unknown.
@@ -56,7 +58,7 @@ pub trait Files: Send + Sync + Debug + 'static {
 pub trait DataFile: Send + Debug {
     /// Writes all of `bytes` at `offset`.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError>;
-    /// Truncates the file.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> Result<(), StoreError>;
     /// Makes all changes durable.
     fn sync(&self) -> Result<(), StoreError>;
@@ -166,6 +168,12 @@ impl Files for Directory {
 
     fn replace(&self, name: &str, contents: &[u8]) -> Result<(), StoreError> {
         self.output.replace(name, contents).map_err(|e| io_error(&self.path(name), &e))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let from = self.path(from);
+        fs::rename(&from, self.path(to)).map_err(|e| io_error(&from, &e))?;
+        sync_directory(&self.path)
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {

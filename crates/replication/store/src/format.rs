@@ -17,17 +17,27 @@ use crate::{
 /// The format of version 0.1, which is also that of an empty directory and of an audit log's.
 pub(crate) const FIRST_FORMAT: u32 = 3;
 /// The format of a store that has a manifest. Version 0.1 would delete its journals.
-const FORMAT: u32 = 4;
+const MANIFEST_FORMAT: u32 = 4;
+/// The format of a store whose database may have been rewritten. Version 0.2 would not find it.
+const FORMAT: u32 = 5;
 /// Contains the format in decimal.
 pub(crate) const FILE: &str = "FORMAT";
 
 /// Returns true if a store's format file says that it has a manifest.
-pub(crate) fn is_raised(files: &dyn Files) -> Result<bool, StoreError> {
-    Ok(files.read(FILE)?.is_some_and(|contents| parse(&contents) == Some(FORMAT)))
+pub(crate) fn has_manifest(files: &dyn Files) -> Result<bool, StoreError> {
+    Ok(matches!(read(files)?, Some(MANIFEST_FORMAT | FORMAT)))
 }
 
 /// Durably records that a store has a manifest.
-pub(crate) fn raise(files: &dyn Files) -> Result<(), StoreError> {
+pub(crate) fn record_manifest(files: &dyn Files) -> Result<(), StoreError> {
+    files.replace(FILE, format!("{MANIFEST_FORMAT}\n").as_bytes())
+}
+
+/// Durably records that a store's database may have been rewritten.
+pub(crate) fn record_rewrite(files: &dyn Files) -> Result<(), StoreError> {
+    if read(files)? == Some(FORMAT) {
+        return Ok(());
+    }
     files.replace(FILE, format!("{FORMAT}\n").as_bytes())
 }
 
@@ -36,13 +46,19 @@ pub(crate) fn reset(files: &dyn Files) -> Result<(), StoreError> {
     files.replace(FILE, format!("{FIRST_FORMAT}\n").as_bytes())
 }
 
+fn read(files: &dyn Files) -> Result<Option<u32>, StoreError> {
+    Ok(files.read(FILE)?.and_then(|contents| parse(&contents)))
+}
+
 fn parse(contents: &[u8]) -> Option<u32> {
     String::from_utf8_lossy(contents).trim().parse().ok()
 }
 
 /// Returns true for a file of sled, the journal or the audit log.
 fn is_data(name: &str) -> bool {
-    matches!(name, "db" | "conf" | "trail.sqlite") || name.starts_with("journal-")
+    matches!(name, "db" | "conf" | "trail.sqlite")
+        || name.starts_with("db-")
+        || name.starts_with("journal-")
 }
 
 /// Returns true if the directory has a supported format, and false if it is missing or has no data.
@@ -66,12 +82,12 @@ fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
         Err(_) => return Ok(false),
     };
     match found {
-        Some(FIRST_FORMAT | FORMAT) => Ok(true),
+        Some(FIRST_FORMAT | MANIFEST_FORMAT | FORMAT) => Ok(true),
         Some(found) if found > FORMAT => Err(StoreError::NewerFormat { path, found }),
         Some(_) if !has_manifest => Err(StoreError::UnknownFormat { path }),
         _ => Err(StoreError::Corrupt(format!(
             "`{}` is missing or invalid; if this build wrote the directory, write \
-             `{FORMAT}` to that file, and otherwise replace this node's disk",
+             `{MANIFEST_FORMAT}` to that file, and otherwise replace this node's disk",
             file.display()
         ))),
     }
@@ -153,7 +169,7 @@ mod tests {
 
     #[test]
     fn data_without_a_format_file_is_rejected_and_left_untouched() {
-        for name in ["db", "conf", "journal-1", "trail.sqlite"] {
+        for name in ["db", "db-1", "conf", "journal-1", "trail.sqlite"] {
             let error = rejection(&[(name, "data")]);
             assert!(matches!(error, StoreError::UnknownFormat { .. }), "{name}: {error}");
         }

@@ -11,6 +11,10 @@
 //! put, 0 for delete), the key length (`u32`), the key and, for a put, the value length (`u32`) and
 //! the value.
 //!
+//! The active journal ends with zeros, which are written in advance: syncing a file that has grown
+//! costs a second device flush. A flushed journal is erased and becomes the [`Spare`] for the next
+//! one. The checksum would reject its old frames, but not one that a client forged inside a row.
+//!
 //! [`SYNCED_FILE`] has the [`Position`] of the last sync. Only frames beyond it may be torn. See
 //! `docs/adr/0053-trust-a-store-or-set-it-aside.md`.
 
@@ -33,6 +37,13 @@ const MAGIC: &[u8; 8] = b"TGJRNL02";
 const FRAME_HEADER_BYTES: usize = 8;
 /// The sync record. It is overwritten in place, and fits in one sector so that it cannot be torn.
 pub(crate) const SYNCED_FILE: &str = "SYNCED";
+/// The file of the [`Spare`]. Recovery never reads it.
+pub(crate) const SPARE_FILE: &str = "journal-spare";
+/// A journal that runs out of zeros doubles its length, but grows by at most this many bytes.
+const GROWTH_MAX: u64 = 1 << 20;
+/// Zeros are written in small pieces, because the kernel can cache a large write as one large page
+/// that each later sync has to process.
+static ZEROS: [u8; 16 << 10] = [0; _];
 
 /// The changes in a frame, by full key and in order. `None` marks a deletion.
 pub(crate) type Changes = Vec<(Bytes, Option<Bytes>)>;
@@ -126,6 +137,47 @@ pub(crate) fn remove_before(files: &dyn Files, first: u64) -> Result<(), StoreEr
     flushed.try_for_each(|number| files.remove(&file_name(number)))
 }
 
+/// Overwrites the bytes from `start` to `end` with zeros.
+fn write_zeros(file: &dyn DataFile, start: u64, end: u64) -> Result<(), StoreError> {
+    for offset in (start..end).step_by(ZEROS.len()) {
+        let rest = usize::try_from(end - offset).unwrap_or(usize::MAX);
+        file.write_at(offset, ZEROS.get(..rest).unwrap_or(&ZEROS))?;
+    }
+    Ok(())
+}
+
+/// Proof that [`SPARE_FILE`] has only zeros, all of them synced.
+#[derive(Debug)]
+pub(crate) struct Spare {
+    length: u64,
+}
+
+impl Spare {
+    /// Turns a flushed journal into a spare of `length` bytes, or removes it if the disk is full.
+    pub(crate) fn recycle(
+        files: &dyn Files,
+        number: u64,
+        length: u64,
+    ) -> Result<Option<Self>, StoreError> {
+        let erase = || {
+            files.rename(&file_name(number), SPARE_FILE)?;
+            let file = files.open(SPARE_FILE)?;
+            file.set_len(length)?;
+            write_zeros(&*file, 0, length)?;
+            file.sync()
+        };
+        match erase() {
+            Ok(()) => Ok(Some(Self { length })),
+            Err(StoreError::Full { .. }) => {
+                files.remove(&file_name(number))?;
+                files.remove(SPARE_FILE)?;
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
 /// The active journal file.
 #[derive(Debug)]
 pub(crate) struct Journal {
@@ -136,19 +188,28 @@ pub(crate) struct Journal {
     end: Position,
     /// The end of the last synced frame.
     synced: Position,
+    /// The offset up to which zeros were written in advance.
+    prepared: u64,
 }
 
 /// Durably creates the journal that follows `previous`, and returns it with its end.
 fn create_file(
     files: &dyn Files,
     previous: Position,
+    spare: Option<&Spare>,
 ) -> Result<(Box<dyn DataFile>, Position), StoreError> {
-    let file = files.open(&file_name(previous.journal + 1))?;
+    let name = file_name(previous.journal + 1);
+    if spare.is_some() {
+        files.rename(SPARE_FILE, &name)?;
+    }
+    let file = files.open(&name)?;
     file.write_at(0, MAGIC)?;
     let start = Position::start_of(previous.journal + 1);
     let end = write_frame(&*file, start, &previous.offset.to_le_bytes())?;
-    // A crash may have interrupted an earlier attempt.
-    file.set_len(end.offset)?;
+    if spare.is_none() {
+        // A crash may have interrupted an earlier attempt.
+        file.set_len(end.offset)?;
+    }
     file.sync()?;
     Ok((file, end))
 }
@@ -168,10 +229,10 @@ fn write_frame(file: &dyn DataFile, start: Position, body: &[u8]) -> Result<Posi
 impl Journal {
     /// Creates the journal that follows the one that ends at `previous`, which must be durable.
     pub(crate) fn create(files: Arc<dyn Files>, previous: Position) -> Result<Self, StoreError> {
-        let (file, end) = create_file(&*files, previous)?;
+        let (file, end) = create_file(&*files, previous, None)?;
         files.replace(SYNCED_FILE, &encode_row(&end))?;
         let sync_record = files.open(SYNCED_FILE)?;
-        Ok(Self { files, file, sync_record, end, synced: end })
+        Ok(Self { files, file, sync_record, end, synced: end, prepared: 0 })
     }
 
     /// Returns the position of the last sync.
@@ -191,17 +252,33 @@ impl Journal {
                 Ok(end) => self.end = end,
                 Err(error) => {
                     // A closed journal must not end with a partial frame.
+                    self.prepared = 0;
                     let truncated = self.file.set_len(self.end.offset);
                     truncated.map_err(StoreError::into_permanent)?;
                     return Err(error);
                 }
             }
+            self.prepare()?;
         }
         if sync && self.synced < self.end {
             self.file.sync()?;
             self.record_sync()?;
         }
         Ok(())
+    }
+
+    /// Writes more zeros if the frames have reached the end of the file.
+    fn prepare(&mut self) -> Result<(), StoreError> {
+        let end = self.end.offset;
+        if end < self.prepared {
+            return Ok(());
+        }
+        self.prepared = end + end.min(GROWTH_MAX);
+        match write_zeros(&*self.file, end, self.prepared) {
+            // The zeros only make syncs faster.
+            Err(StoreError::Full { .. }) => Ok(()),
+            result => result,
+        }
     }
 
     /// Records that all frames are synced. The record never gets ahead of the journal, whichever
@@ -218,8 +295,12 @@ impl Journal {
     }
 
     /// Switches to the next journal. All frames must be synced.
-    pub(crate) fn rotate(&mut self) -> Result<(), StoreError> {
-        (self.file, self.end) = create_file(&*self.files, self.end)?;
+    pub(crate) fn rotate(&mut self, spare: Option<Spare>) -> Result<(), StoreError> {
+        // A closed journal has nothing but frames, so that any change to it is damage.
+        self.file.set_len(self.end.offset)?;
+        self.file.sync()?;
+        (self.file, self.end) = create_file(&*self.files, self.end, spare.as_ref())?;
+        self.prepared = spare.map_or(0, |spare| spare.length);
         self.record_sync()
     }
 }

@@ -14,6 +14,7 @@
 //! - Everything applied before a successful `sync` survives a power loss.
 //! - A row that fails its checksum returns an error, never a value.
 //! - A store opens only if it has everything that was synced. A torn write is not damage.
+//! - Reclaiming disk space changes no row, wherever it is interrupted.
 //! - A store with an unknown format is rejected and left untouched.
 
 mod commit;

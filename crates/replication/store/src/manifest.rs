@@ -4,22 +4,15 @@
 //! database with the journals up to [`Manifest::checksum_journal`] replayed over it. That holds
 //! however many of their rows have reached the database.
 
-use core::ops::Bound;
-
 use bytes::Bytes;
 use prost::Message;
 
 use crate::{
-    StoreError,
-    database::{DATABASE_FILE, Database},
-    decode_row, encode_row,
+    StoreError, decode_row, encode_row,
     files::{Files, damaged},
-    overlay::Layer,
 };
 
 pub(crate) const MANIFEST_FILE: &str = "MANIFEST";
-/// One row in this many is also looked up by its key, because a scan skips sled's inner pages.
-const LOOKUP_INTERVAL: usize = 32;
 
 /// The end of a journal frame. Every position encodes to the same length.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -50,6 +43,13 @@ pub(crate) struct Manifest {
     /// A position up to which the journals were synced.
     #[prost(message, required, tag = "4")]
     pub(crate) synced: Position,
+    /// The copy of the database that has the rows. Any other copy is obsolete or unfinished.
+    #[prost(uint64, tag = "5")]
+    pub(crate) copy: u64,
+    /// The time from which deleted rows may still be on the disk, in Unix seconds. It is 0 until a
+    /// start sets it.
+    #[prost(uint64, tag = "6")]
+    pub(crate) erased_at: u64,
 }
 
 impl Manifest {
@@ -65,7 +65,7 @@ impl Manifest {
 }
 
 /// Returns one row's contribution to the checksum. A missing row contributes nothing.
-fn row_checksum(key: &[u8], value: Option<&Bytes>) -> u64 {
+pub(crate) fn row_checksum(key: &[u8], value: Option<&Bytes>) -> u64 {
     let Some(value) = value else { return 0 };
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&(key.len() as u64).to_le_bytes());
@@ -84,29 +84,6 @@ pub(crate) fn checksum_after<'a>(
     for (key, value) in changes {
         checksum = checksum.wrapping_sub(row_checksum(key, previous(key)?.as_ref()));
         checksum = checksum.wrapping_add(row_checksum(key, value.as_ref()));
-    }
-    Ok(checksum)
-}
-
-/// Reads the whole database, and returns its checksum with `replayed` applied over it.
-pub(crate) fn compute_checksum(
-    files: &dyn Files,
-    database: &dyn Database,
-    replayed: &Layer,
-) -> Result<u64, StoreError> {
-    let mut checksum = checksum_after(0, replayed.iter(), |_| Ok(None))?;
-    let mut last_key = None;
-    for (index, row) in database.range((Bound::Unbounded, Bound::Unbounded)).enumerate() {
-        let (key, value) = row?;
-        let is_in_order = last_key.is_none_or(|last| last < key);
-        let is_found = index % LOOKUP_INTERVAL != 0 || database.get(&key)?.as_ref() == Some(&value);
-        if !is_in_order || !is_found {
-            return Err(damaged(files, DATABASE_FILE, "has inconsistent pages"));
-        }
-        if !replayed.contains_key(&key) {
-            checksum = checksum.wrapping_add(row_checksum(&key, Some(&value)));
-        }
-        last_key = Some(key);
     }
     Ok(checksum)
 }

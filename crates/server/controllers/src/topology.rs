@@ -23,7 +23,7 @@ use tidegate_consensus::{
     Group, GroupConfig, LogIdentity, RaftMessage, Timings, Transport, TransportError,
     applied_index, delete_log, initialize_log, is_log_blank,
 };
-use tidegate_model::{DirectoryState, record::Placement};
+use tidegate_model::{DirectoryState, record::Placement, version::SAFE_DEFAULTS_VERSION};
 use tidegate_net::{
     fault_injection::Link,
     platform::{BoxFuture, InjectedBug},
@@ -261,6 +261,10 @@ impl TopologyController {
     async fn apply(&mut self) -> Result<(), ControllerError> {
         let view = self.cluster.views.load();
         self.cluster.clock().follow(view.directory.cluster());
+        // From this version on, no node can be rolled back to a build that needs the old files.
+        if view.directory.version() >= SAFE_DEFAULTS_VERSION {
+            self.cluster.store().engine().start_reclaiming();
+        }
         self.set_links(&view);
         self.was_learning = self.cluster.attestation().is_learning_directory();
         let hubs = hubs::select(&self.cluster, &view);

@@ -16,8 +16,21 @@ pub type Rows = BTreeMap<Bytes, Bytes>;
 #[derive(Clone, Debug, Default)]
 pub struct File {
     pub contents: Vec<u8>,
-    /// The length at the last sync.
+    /// The end of a journal's frames at the last sync.
     pub synced_length: usize,
+}
+
+impl File {
+    /// Returns the end of an intact journal's frames, which only zeros follow.
+    pub fn end_of_frames(&self) -> usize {
+        let mut end = 8;
+        while let Some(length) = self.contents.get(end..).and_then(<[u8]>::first_chunk)
+            && *length != [0; 4]
+        {
+            end += 8 + u32::from_le_bytes(*length) as usize;
+        }
+        end
+    }
 }
 
 /// A handle to a disk. Clones share it.
@@ -88,6 +101,12 @@ impl Files for Disk {
         Ok(())
     }
 
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let file = self.files().remove(from).expect("the store renames only files that exist");
+        self.files().insert(to.to_owned(), file);
+        Ok(())
+    }
+
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         self.files().remove(name);
         Ok(())
@@ -117,7 +136,7 @@ impl DataFile for OpenFile {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        self.update(|file| file.synced_length = file.contents.len())
+        self.update(|file| file.synced_length = file.end_of_frames())
     }
 
     fn sync_later(&self) {}
@@ -134,12 +153,12 @@ impl Database for Disk {
         Box::new(rows.into_iter())
     }
 
-    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<(), StoreError> {
-        match value {
+    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<usize>, StoreError> {
+        let previous = match value {
             Some(value) => self.rows().insert(key.clone(), value.clone()),
             None => self.rows().remove(key),
         };
-        Ok(())
+        Ok(previous.map(|value| value.len()))
     }
 
     fn sync(&self) -> Result<(), StoreError> {

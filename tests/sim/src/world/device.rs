@@ -34,11 +34,10 @@ impl Change {
         }
     }
 
-    /// Applies the start of an append, followed by nothing, zeros or garbage. The store overwrites
-    /// only within a sector, and a device does not tear those.
+    /// Applies the start of a write, followed by nothing, zeros or garbage.
     fn apply_torn(&self, contents: &mut Vec<u8>, random: &mut ChaCha8Rng) {
         let Self::Write { offset, bytes } = self else { return };
-        if *offset < contents.len() || bytes.is_empty() {
+        if bytes.is_empty() {
             return;
         }
         let mut torn = bytes.clone();
@@ -69,7 +68,9 @@ pub(super) fn is_engine_file(name: &str) -> bool {
 /// Flips a bit, truncates the contents, or zeroes their end.
 fn damage_contents(contents: &mut Vec<u8>, random: &mut ChaCha8Rng) {
     let length = contents.len();
-    let offset = random.random_range(0..length.max(1));
+    // A journal ends with zeros, in which damage has no effect.
+    let last_used = contents.iter().rposition(|byte| *byte != 0).unwrap_or_default();
+    let offset = random.random_range(0..=last_used);
     match (random.random_range(0..3), contents.get_mut(offset)) {
         (0, Some(byte)) => *byte ^= 1 << random.random_range(0..8),
         (1, _) => contents.truncate(offset),
@@ -205,7 +206,10 @@ impl State {
             let Some(contents) = image.files.get_mut(name) else { continue };
             for (index, change) in changes.iter().enumerate() {
                 if index == kept {
-                    change.apply_torn(contents, random);
+                    // The sync record fits in a sector, and a device does not tear those.
+                    if name != "SYNCED" {
+                        change.apply_torn(contents, random);
+                    }
                 } else if index < kept || random.random() {
                     change.apply(contents);
                 }
@@ -261,6 +265,17 @@ impl Files for Device {
         state.start_allocation()?;
         state.stored.files.insert(name.to_owned(), contents.to_vec());
         state.file_changes.remove(name);
+        Ok(())
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let mut state = self.lock();
+        state.start_operation()?;
+        let contents = state.stored.files.remove(from);
+        let contents = contents.ok_or_else(|| StoreError::Io(format!("`{from}` is missing")))?;
+        state.stored.files.insert(to.to_owned(), contents);
+        let changes = state.file_changes.remove(from).unwrap_or_default();
+        state.file_changes.insert(to.to_owned(), changes);
         Ok(())
     }
 
@@ -365,12 +380,13 @@ impl Database for Device {
         Box::new(Cursor { device: self, start, end })
     }
 
-    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<(), StoreError> {
+    fn write(&self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<usize>, StoreError> {
         let mut state = self.lock();
         state.start_operation()?;
         let previous = write_row(&mut state.stored.rows, key, value);
+        let length = previous.as_ref().map(Bytes::len);
         state.synced_rows.entry(key.clone()).or_insert(previous);
-        Ok(())
+        Ok(length)
     }
 
     fn sync(&self) -> Result<(), StoreError> {

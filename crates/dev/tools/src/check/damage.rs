@@ -61,7 +61,7 @@ pub(super) fn damage_store(directory: &Path, random: &mut StdRng) -> Result<Stri
     let mut entries = InputDir::open(directory)?.entries(directory)?;
     entries.retain(|entry| is_target(&entry.name));
     let file = entries.choose(random).ok_or("the node has no store yet")?;
-    // Much of sled's file is unused space, in which damage has no effect.
+    // Much of sled's file and of a journal is unused space, in which damage has no effect.
     let contents = fs::read(&file.path)?;
     let start = random.random_range(0..contents.len().max(1));
     let offset = contents.iter().take(start + 1).rposition(|byte| *byte != 0).unwrap_or_default();

@@ -21,7 +21,7 @@ pub(crate) struct Recovered {
     pub(crate) later: Layer,
     /// The end of the last intact frame. Anything after it is a torn write.
     pub(crate) end: Position,
-    /// The total size of the journals.
+    /// The total size of the frames.
     pub(crate) bytes: u64,
 }
 
@@ -79,10 +79,10 @@ pub(crate) fn recover(files: &dyn Files, manifest: &Manifest) -> Result<Recovere
         let name = file_name(number);
         let contents = files.read(&name)?.ok_or_else(|| damaged(files, &name, "is missing"))?;
         let length = contents.len() as u64;
-        recovered.bytes += length;
         let prefix = read_prefix(number, &contents);
         let ends = prefix.as_ref().map_or(&[][..], |prefix| &prefix.ends);
         let intact = ends.last().map_or(0, |end| end.offset);
+        recovered.bytes += intact;
         let is_whole = prefix.is_some() && intact == length;
         if number == synced.journal && !ends.contains(&synced) {
             let problem = format!(
@@ -137,6 +137,6 @@ pub(crate) fn salvage(files: &dyn Files) -> Result<Layer, StoreError> {
 fn salvage_frame(contents: &Bytes, start: Position) -> Option<(Position, Changes)> {
     // At most offsets, parsing fails within a few bytes, whereas the checksum reads the whole body.
     let (_, body) = split_frame(contents, usize::try_from(start.offset).ok()?)?;
-    let changes = read_rows(body)?;
+    let changes = read_rows(body).filter(|changes| !changes.is_empty())?;
     read_frame(contents, start).map(|(end, _)| (end, changes))
 }

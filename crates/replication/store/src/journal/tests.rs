@@ -23,8 +23,12 @@ impl Fixture {
         let previous = Position { journal: number - 1, ..Position::default() };
         let journal = Journal::create(files.clone(), previous).unwrap();
         let synced = journal.synced();
-        let manifest =
-            Manifest { first_journal: number, checksum_journal: number - 1, checksum: 0, synced };
+        let manifest = Manifest {
+            first_journal: number,
+            checksum_journal: number - 1,
+            synced,
+            ..Manifest::default()
+        };
         Self { journal, files, manifest, _dir: dir }
     }
 
@@ -78,7 +82,7 @@ fn replays_multiple_journals_in_order() {
     let mut fixture = Fixture::new(9);
     fixture.append(&Batch::of(Tree::Local, "k", "old"), true);
     // Journal 10 must sort after journal 9.
-    fixture.journal.rotate().unwrap();
+    fixture.journal.rotate(None).unwrap();
     fixture.append(&Batch::of(Tree::Local, "k", "new"), true);
     let key = full_key(Tree::Local, b"k");
     assert_eq!(fixture.recover().unwrap().later[&key], Some("new".into()));
@@ -96,10 +100,10 @@ fn a_change_is_damage_up_to_the_last_sync_and_a_torn_write_beyond_it() {
     fixture.write(1, false);
     let synced = fixture.write(2, true);
     let third = fixture.write(3, false);
-    fixture.write(4, false);
+    let end = fixture.write(4, false);
     assert_eq!(fixture.recovered_frames(), [1, 2, 3, 4]);
     let contents = fixture.read("journal-1");
-    for offset in 0..contents.len() {
+    for offset in 0..end {
         for changed in changes_at(&contents, offset) {
             fixture.overwrite("journal-1", &changed);
             if offset < synced {
@@ -117,7 +121,7 @@ fn any_change_to_a_closed_journal_is_damage() {
     let mut fixture = Fixture::new(1);
     fixture.write(1, true);
     fixture.write(2, true);
-    fixture.journal.rotate().unwrap();
+    fixture.journal.rotate(None).unwrap();
     let contents = fixture.read("journal-1");
     for changed in (0..contents.len()).flat_map(|offset| changes_at(&contents, offset)) {
         fixture.overwrite("journal-1", &changed);
@@ -126,10 +130,50 @@ fn any_change_to_a_closed_journal_is_damage() {
 }
 
 #[test]
+fn most_syncs_do_not_change_the_length_of_the_file() {
+    let mut fixture = Fixture::new(1);
+    let mut lengths = std::collections::BTreeSet::new();
+    for n in 0..200 {
+        fixture.write(n, false);
+        lengths.insert(fixture.read("journal-1").len());
+    }
+    assert!(lengths.len() < 10 && lengths.last() < Some(&10_000), "{lengths:?}");
+}
+
+#[test]
+fn a_reused_journal_is_erased_and_old_frames_are_not_replayed() {
+    let mut fixture = Fixture::new(1);
+    for n in 1..=5 {
+        fixture.write(n, true);
+    }
+    fixture.journal.rotate(None).unwrap();
+    let old = fixture.read("journal-1");
+    fixture.manifest.first_journal = 2;
+    let spare = Spare::recycle(&*fixture.files, 1, old.len() as u64).unwrap();
+    assert_eq!(fixture.read(SPARE_FILE), vec![0; old.len()]);
+
+    // A device that loses the zeros leaves old frames exactly where the next ones would be.
+    fixture.overwrite(SPARE_FILE, &old);
+    fixture.journal.rotate(spare).unwrap();
+    let end = fixture.write(6, true);
+    assert_eq!(fixture.read("journal-3")[end..], old[end..]);
+    assert_eq!(fixture.recovered_frames(), [6]);
+    assert_eq!(salvage(&*fixture.files).unwrap().len(), 1);
+    fixture.journal.rotate(None).unwrap();
+    assert_eq!(fixture.recovered_frames(), [6]);
+
+    // An old frame in the place of a synced one is damage.
+    let mut contents = fixture.read("journal-3");
+    contents[24..end].copy_from_slice(&old[24..end]);
+    fixture.overwrite("journal-3", &contents);
+    fixture.assert_damaged("journal-3");
+}
+
+#[test]
 fn a_missing_journal_is_damage() {
     for name in ["journal-1", "journal-2"] {
         let mut fixture = Fixture::new(1);
-        fixture.journal.rotate().unwrap();
+        fixture.journal.rotate(None).unwrap();
         fixture.files.remove(name).unwrap();
         fixture.assert_damaged(name);
     }
@@ -150,9 +194,13 @@ fn a_power_loss_can_interrupt_a_rotation() {
     let mut fixture = Fixture::new(1);
     fixture.write(1, true);
     let record = fixture.read(SYNCED_FILE);
-    fixture.journal.rotate().unwrap();
+    fixture.journal.rotate(None).unwrap();
     fixture.overwrite(SYNCED_FILE, &record);
+    // A spare has its full length before it has a header.
+    fixture.overwrite("journal-2", &[fixture.read("journal-2"), vec![0; 20]].concat());
     let header = fixture.read("journal-2");
+    fixture.overwrite("journal-2", &[0; 100]);
+    assert_eq!(fixture.recovered_frames(), [1]);
     for length in 0..=header.len() {
         fixture.overwrite("journal-2", &header[..length]);
         assert_eq!(fixture.recovered_frames(), [1], "{length} bytes");

@@ -118,7 +118,8 @@ proptest! {
 
 #[test]
 fn a_log_that_is_purged_in_time_never_reaches_sled() {
-    for (reserve_bytes, in_sled, journals) in [(0, 0, 3), (u64::MAX / 2, 2, 1)] {
+    // With enough space, there are two retained journals and a spare.
+    for (reserve_bytes, in_sled, journals) in [(0, 0, 4), (u64::MAX / 2, 2, 1)] {
         let dir = tempfile::tempdir().unwrap();
         let options = SledOptions { reserve_bytes, ..SledOptions::default() };
         let mut sled = SledEngine::open(dir.path(), options).unwrap();

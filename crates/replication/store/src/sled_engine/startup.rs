@@ -4,18 +4,39 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Shared, SledOptions};
+use super::{
+    Shared, SledOptions,
+    scan::{RecordVisitor, Scan},
+};
 use crate::{
     StoreError,
-    database::{DATABASE_FILE, Database, SEGMENT_BYTES, catch_panic},
+    database::{self, Database, SEGMENT_BYTES, catch_panic},
     files::{Files, damaged},
     format,
     journal::{self, Journal, legacy},
-    manifest::{Manifest, Position, checksum_after, compute_checksum},
+    manifest::{Manifest, checksum_after},
+    overlay::Layer,
 };
 
-/// Opens the database. It is called only after the journals have passed their checks.
-pub(super) type OpenDatabase<'a> = &'a dyn Fn() -> Result<Box<dyn Database>, StoreError>;
+/// The environment of a start.
+pub(super) struct Startup<'a> {
+    pub(super) files: Arc<dyn Files>,
+    /// Opens a copy of the database. It is called only after the journals have passed their checks.
+    pub(super) open_database: &'a dyn Fn(u64) -> Result<Arc<dyn Database>, StoreError>,
+    pub(super) options: SledOptions,
+    pub(super) has_threads: bool,
+    /// The time in Unix seconds.
+    pub(super) now: u64,
+}
+
+/// A database that has been read completely.
+struct Scanned {
+    database: Arc<dyn Database>,
+    /// The checksum with the replayed rows.
+    checksum: u64,
+    /// The size of the database's own rows.
+    row_bytes: u64,
+}
 
 /// Fails unless sled can start a segment and store `journal_bytes` of rows.
 fn check_space(files: &dyn Files, journal_bytes: u64) -> Result<(), StoreError> {
@@ -26,74 +47,99 @@ fn check_space(files: &dyn Files, journal_bytes: u64) -> Result<(), StoreError> 
     }
 }
 
-/// Gives a store of version 0.1 its manifest. A new store takes the same path.
-///
-/// Until the format is raised, the files stay valid for version 0.1, and a crash repeats all steps.
-fn migrate(files: &dyn Files, open: OpenDatabase<'_>) -> Result<Box<dyn Database>, StoreError> {
-    check_space(files, 0)?;
-    let rows = legacy::recover(files)?;
-    let row_bytes = rows.iter().map(|(key, row)| key.len() + row.as_ref().map_or(0, Bytes::len));
-    check_space(files, row_bytes.sum::<usize>() as u64)?;
-    let (database, checksum) = catch_panic(files, || {
-        let database = open()?;
-        let checksum = compute_checksum(files, &*database, &rows)?;
-        Ok((database, checksum))
-    })?;
-    for (key, value) in &rows {
-        database.write(key, value.as_ref())?;
-    }
-    database.sync()?;
-    journal::remove_before(files, u64::MAX)?;
-    let synced = Position::default();
-    Manifest { first_journal: 1, checksum_journal: 0, checksum, synced }.write(files)?;
-    Ok(database)
-}
-
-/// Returns the verified store, with all rows in the database, and a new journal.
-pub(super) fn open(
-    files: Arc<dyn Files>,
-    open_database: OpenDatabase<'_>,
-    options: SledOptions,
-) -> Result<(Shared, Journal), StoreError> {
-    let is_raised = format::is_raised(&*files)?;
-    // The sync record is created after the format is raised, so it exposes an old format file.
-    let is_legacy = !is_raised && files.read(journal::SYNCED_FILE)?.is_none();
-    let migrated = if is_legacy { Some(migrate(&*files, open_database)?) } else { None };
-    if !is_raised {
-        format::raise(&*files)?;
+impl Startup<'_> {
+    /// Opens and reads a copy of the database. See [`Scan`] for the layers.
+    fn scan(
+        &self,
+        copy: u64,
+        replayed: &Layer,
+        later: &Layer,
+        visit: RecordVisitor<'_>,
+    ) -> Result<Scanned, StoreError> {
+        let files = &*self.files;
+        catch_panic(files, copy, || {
+            let database = (self.open_database)(copy)?;
+            let scan = Scan { files, copy, database: &*database, replayed, later };
+            let totals = scan.run(self.has_threads, visit)?;
+            Ok(Scanned { database, checksum: totals.checksum, row_bytes: totals.row_bytes })
+        })
     }
 
-    let manifest = Manifest::read(&*files)?;
-    let recovered = journal::recover(&*files, &manifest)?;
-    let database = if let Some(database) = migrated {
-        database
-    } else {
-        check_space(&*files, recovered.bytes)?;
-        catch_panic(&*files, || {
-            let database = open_database()?;
-            if compute_checksum(&*files, &*database, &recovered.included)? != manifest.checksum {
-                let problem = "does not have the rows that were written to it";
-                return Err(damaged(&*files, DATABASE_FILE, problem));
-            }
-            Ok(database)
-        })?
-    };
-
-    if recovered.end.offset > 0 {
-        // Drop a torn write, and sync the frames that a killed process has left.
-        let newest = files.open(&journal::file_name(recovered.end.journal))?;
-        newest.set_len(recovered.end.offset)?;
-        newest.sync()?;
+    /// Gives a store of version 0.1 its manifest. A new store takes the same path.
+    ///
+    /// Until the format is raised, the files stay valid for version 0.1, and a crash repeats all
+    /// steps.
+    fn migrate(&self, visit: RecordVisitor<'_>) -> Result<Scanned, StoreError> {
+        let files = &*self.files;
+        if let Some(copy) = database::copies(files)?.last().filter(|copy| **copy > 0) {
+            let problem = "is newer than `FORMAT`, and `SYNCED` is missing";
+            return Err(damaged(files, &database::file_name(*copy), problem));
+        }
+        check_space(files, 0)?;
+        let rows = legacy::recover(files)?;
+        let sizes = rows.iter().map(|(key, row)| key.len() + row.as_ref().map_or(0, Bytes::len));
+        check_space(files, sizes.sum::<usize>() as u64)?;
+        let mut scanned = self.scan(0, &rows, &Layer::new(), visit)?;
+        for (key, value) in &rows {
+            super::write_row(&*scanned.database, key, value.as_ref(), &mut scanned.row_bytes)?;
+        }
+        scanned.database.sync()?;
+        journal::remove_before(files, u64::MAX)?;
+        Manifest { first_journal: 1, checksum: scanned.checksum, ..Manifest::default() }
+            .write(files)?;
+        Ok(scanned)
     }
-    let journal = Journal::create(Arc::clone(&files), recovered.end)?;
-    let mut rows = recovered.included;
-    let checksum = checksum_after(manifest.checksum, recovered.later.iter(), |key| {
-        rows.get(key).map_or_else(|| database.get(key), |value| Ok(value.clone()))
-    })?;
-    rows.extend(recovered.later);
-    let shared = Shared::new(files, database, manifest, options);
-    let synced = journal.synced();
-    shared.flush_rows(rows.iter(), checksum, synced)?;
-    shared.remove_journals_before(synced.journal)?;
-    Ok((shared, journal))
+
+    /// Returns the verified store, with all rows in the database, and a new journal.
+    pub(super) fn open(&self, visit: RecordVisitor<'_>) -> Result<Shared, StoreError> {
+        let files = &*self.files;
+        let is_raised = format::has_manifest(files)?;
+        // The sync record is created after the format is raised, so it exposes an old format file.
+        let is_legacy = !is_raised && files.read(journal::SYNCED_FILE)?.is_none();
+        let migrated = if is_legacy { Some(self.migrate(visit)?) } else { None };
+        if !is_raised {
+            format::record_manifest(files)?;
+        }
+
+        let mut manifest = Manifest::read(files)?;
+        let recovered = journal::recover(files, &manifest)?;
+        let Scanned { database, checksum, row_bytes } = if let Some(migrated) = migrated {
+            migrated
+        } else {
+            check_space(files, recovered.bytes)?;
+            self.scan(manifest.copy, &recovered.included, &recovered.later, visit)?
+        };
+        if checksum != manifest.checksum {
+            let problem = "does not have the rows that were written to it";
+            return Err(damaged(files, &database::file_name(manifest.copy), problem));
+        }
+
+        if manifest.copy > 0 {
+            // The format file may have been replaced with an older one.
+            format::record_rewrite(files)?;
+        }
+        if recovered.end.offset > 0 {
+            // Drop a torn write, and sync the frames that a killed process has left.
+            let newest = files.open(&journal::file_name(recovered.end.journal))?;
+            newest.set_len(recovered.end.offset)?;
+            newest.sync()?;
+        }
+        // A crash may have interrupted its erasure.
+        files.remove(journal::SPARE_FILE)?;
+        let journal = Journal::create(Arc::clone(&self.files), recovered.end)?;
+        let mut rows = recovered.included;
+        let checksum = checksum_after(manifest.checksum, recovered.later.iter(), |key| {
+            rows.get(key).map_or_else(|| database.get(key), |value| Ok(value.clone()))
+        })?;
+        rows.extend(recovered.later);
+        if manifest.erased_at == 0 {
+            manifest.erased_at = self.now;
+        }
+        let synced = journal.synced();
+        let shared = Shared::new(self, database, journal, manifest, row_bytes);
+        shared.flush_rows(rows.iter(), checksum, synced)?;
+        shared.release_journals_before(synced.journal)?;
+        journal::remove_before(files, synced.journal)?;
+        Ok(shared)
+    }
 }

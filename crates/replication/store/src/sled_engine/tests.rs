@@ -76,7 +76,7 @@ impl Store {
     /// Returns damaged versions of a file, each with a description. `None` deletes the file.
     fn damage(&self, name: &str) -> Vec<(String, Option<Vec<u8>>)> {
         let contents = &self.image[name];
-        // sled fills the rest of its segment with zeros.
+        // Zeros fill the rest of a journal, and of sled's segment.
         let used = contents.iter().rposition(|byte| *byte != 0).unwrap();
         let mut versions = vec![("deleted".to_owned(), None)];
         let steps = if name == "db" { 8 } else { 2 };
@@ -100,7 +100,8 @@ impl Store {
 /// Damages each file with this prefix in many ways. Returns the cases in which the store opened.
 fn sweep(prefix: &str) -> Vec<String> {
     let store = Store::new();
-    let names: Vec<_> = store.image.keys().filter(|name| name.starts_with(prefix)).collect();
+    let is_swept = |name: &&String| name.starts_with(prefix) && *name != journal::SPARE_FILE;
+    let names: Vec<_> = store.image.keys().filter(is_swept).collect();
     assert!(!names.is_empty());
     let mut harmless = Vec::new();
     for name in names {
@@ -149,16 +150,36 @@ fn damage_to_sleds_files_is_detected_or_harmless() {
 }
 
 #[test]
-fn a_torn_write_and_an_unfinished_snapshot_are_not_damage() {
+fn a_torn_write_and_unfinished_files_are_not_damage() {
     let mut store = Store::new();
     let number = |name: &String| name.strip_prefix("journal-")?.parse().ok();
     let newest = journal::file_name(store.image.keys().filter_map(number).max().unwrap());
     store.image.get_mut(&newest).unwrap().extend([7; 100]);
+    store.image.insert(journal::SPARE_FILE.to_owned(), vec![7; 100]);
     store.image.insert("snap.7FFFFFFFFFFFFFFF.generating".to_owned(), Vec::new());
     let dir = write_image(&store.image);
     for _ in 0..2 {
         assert_eq!(all_rows(&open(dir.path()).unwrap()).unwrap(), store.rows);
     }
+}
+
+#[test]
+fn the_verification_visits_the_records_as_they_are_after_all_journals() {
+    let visit = |path: &Path| {
+        let directory = Arc::new(format::open_directory(path).unwrap());
+        let mut visited = Rows::new();
+        let mut push = |key, row: &Bytes| {
+            visited.push((key, row.clone()));
+            Ok(())
+        };
+        let engine =
+            SledEngine::open_directory(&directory, SledOptions::default(), &mut push).unwrap();
+        assert!(!visited.is_empty());
+        let stored = engine.scan(Tree::Record, Bound::Unbounded, Bound::Unbounded, usize::MAX);
+        assert_eq!(visited, stored.unwrap());
+    };
+    visit(write_image(&Store::new().image).path());
+    visit(legacy_store().path());
 }
 
 /// Returns a journal of version 0.1 that writes one record.
@@ -173,7 +194,7 @@ fn legacy_journal(key: &'static str) -> Vec<u8> {
 fn legacy_store() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let directory = format::open_directory(dir.path()).unwrap();
-    let database = Sled::open(&directory, 1 << 20, true).unwrap();
+    let database = Sled::open(&directory, 0, 1 << 20, true).unwrap();
     database.write(&full_key(Tree::Record, b"a"), Some(&"row".into())).unwrap();
     database.sync().unwrap();
     directory.replace("journal-1", &legacy_journal("b")).unwrap();
