@@ -78,7 +78,8 @@ pub(crate) fn progress(log: &AuditLog) -> MutexGuard<'_, BTreeMap<u64, PeerProgr
     let (view, mut peers) = (log.cluster.views.load(), log.peers.lock());
     let mut trusted: Vec<u64> = view.directory.nodes().map(|node| node.id).collect();
     let has_revoked = view.directory.has_revoked_nodes();
-    trusted.retain(|id| *id != log.cluster.me.0 && !(has_revoked && view.directory.is_revoked(*id)));
+    trusted
+        .retain(|id| *id != log.cluster.me.0 && !(has_revoked && view.directory.is_revoked(*id)));
     peers.retain(|node, peer| peer.is_pulling || trusted.binary_search(node).is_ok());
     let mut reported = Vec::new();
     for node in trusted {

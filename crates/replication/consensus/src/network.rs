@@ -248,11 +248,11 @@ type AppendResults<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Type
 impl RaftNetworkV2<Types> for Connection {
     type SnapshotData = SnapshotData;
 
-    fn stream_append<'s, S>(
-        &'s mut self,
+    fn stream_append<S>(
+        &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<Types>>>
+    ) -> BoxFuture<'_, Result<AppendResults<'_>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {

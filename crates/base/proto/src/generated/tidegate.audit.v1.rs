@@ -3,7 +3,7 @@
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LookupAttribute {
     /// EventId, EventName, ReadOnly, Username, ResourceType, ResourceName, EventSource, AccessKeyId,
-    /// ErrorCode, SourceIPAddress, Session, Principal or Category.
+    /// ErrorCode, SourceIPAddress, Session, Principal, Category or Failed.
     #[prost(string, tag = "1")]
     pub attribute_key: ::prost::alloc::string::String,
     /// The value to match, case-insensitively.

@@ -401,6 +401,10 @@ pub struct DescribeNodeResponse {
     /// Number of alarms since startup.
     #[prost(uint64, tag = "11")]
     pub alarms: u64,
+    /// Number of those alarms that were about a clock or a Raft group's time. `clocks` shows whether
+    /// their causes last.
+    #[prost(uint64, tag = "18")]
+    pub clock_alarms: u64,
     /// Number of times since startup that its state differed from a peer's at the same log position.
     #[prost(uint64, tag = "12")]
     pub digest_mismatches: u64,
