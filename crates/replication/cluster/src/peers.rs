@@ -136,6 +136,7 @@ impl Peers {
         let is_hub = hubs.contains(&self.me.node);
         let mut table = self.table.lock();
         table.set(addresses, |node| is_hub || hubs.contains(&node), self.now());
+        table.fellow_hubs = if is_hub { hubs.clone() } else { BTreeSet::new() };
         for (node, peer) in table.rows.iter_mut().filter(|(_, peer)| peer.is_linked) {
             self.start_dialing(*node, peer);
         }
@@ -257,6 +258,10 @@ impl Peers {
             *own = Arc::new(changed);
         }
         is_changed
+    }
+
+    fn patience(&self, node: NodeId) -> u32 {
+        self.table.lock().patience(node)
     }
 
     fn address(&self, node: NodeId) -> Option<PeerAddress> {

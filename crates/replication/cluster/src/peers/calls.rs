@@ -120,7 +120,8 @@ impl Peers {
         address: &PeerAddress,
     ) -> Option<PeerServiceClient<transport::Channel>> {
         delay_unary(&self.faults, &self.ends(&address.region)).await.then_some(())?;
-        self.dialer.channel(to, &address.address).await.ok().map(PeerServiceClient::new)
+        let channel = self.dialer.channel(to, &address.address, self.patience(to)).await;
+        channel.ok().map(PeerServiceClient::new)
     }
 
     /// Sends a request on the peer's link, which it opens if necessary.

@@ -133,7 +133,8 @@ impl Peers {
                 let mut random = [0];
                 self.dialer.platform.entropy(&mut random);
                 // A slow attempt counts toward the delay.
-                let next = started + delay(failures, u8::from_le_bytes(random));
+                let next =
+                    started + delay(failures, u8::from_le_bytes(random)) * self.patience(node);
                 sleep_until(next.max(Instant::now() + FAILURE_NOTICE)).await;
                 failures = failures.saturating_add(1);
             } else {
@@ -164,14 +165,15 @@ impl Peers {
 
     /// Opens a link and runs it. Fails unless it has lasted, or was closed because it was idle.
     async fn dial(self: &Arc<Self>, node: NodeId, address: &PeerAddress) -> Result<(), Status> {
-        let connection = self.dialer.channel(node, &address.address).await;
+        let connection = self.dialer.channel(node, &address.address, self.patience(node)).await;
         let connection = connection.map_err(|error| Status::from_error(error.into()))?;
         let mut client =
             PeerServiceClient::new(connection).max_decoding_message_size(PEER_MESSAGE_MAX);
         let (link, faulty) = Link::new(Arc::clone(&self.faults), self.ends(&address.region));
         let requests = link.packets(self.hello()).map(|p| LinkRequest { packet: Some(p) });
+        let limit = CONNECT_TIMEOUT.get() * self.patience(node);
         let handshake = async {
-            let responses = timeout(CONNECT_TIMEOUT.get(), client.link(requests)).await;
+            let responses = timeout(limit, client.link(requests)).await;
             let responses = responses.map_err(|_| no_hello())??.into_inner();
             let mut packets = responses.map_ok(|reply| reply.packet.unwrap_or_default()).boxed();
             let hello = self.read_hello(node, &mut packets).await?;

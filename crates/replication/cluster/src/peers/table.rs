@@ -19,6 +19,9 @@ use super::link::{
     heartbeat::{Heard, SILENCE_MAX},
 };
 
+/// The number of peers for each step of [`Table::patience`], and its limit.
+const PEERS_PER_PATIENCE: usize = 50;
+const PATIENCE_MAX: u32 = 4;
 /// The number of round trips of which the shortest is reported.
 const ROUND_TRIPS: usize = 6;
 /// The limit on gossip messages that wait for a link to open.
@@ -232,9 +235,21 @@ pub(super) struct Table {
     pub(super) rows: BTreeMap<NodeId, Peer>,
     /// The voters of the directory, whose announcements report on the other members.
     reporters: BTreeSet<NodeId>,
+    /// The hubs, if this node is one too.
+    pub(super) fellow_hubs: BTreeSet<NodeId>,
 }
 
 impl Table {
+    /// Returns the factor for the timeouts and delays that lead to a new link to `node`. A hub that
+    /// is slow must not also get a handshake from every read replica every few seconds.
+    pub(super) fn patience(&self, node: NodeId) -> u32 {
+        let factor = u32::try_from(self.rows.len().div_ceil(PEERS_PER_PATIENCE));
+        if self.fellow_hubs.contains(&node) {
+            return 1;
+        }
+        factor.unwrap_or(PATIENCE_MAX).clamp(1, PATIENCE_MAX)
+    }
+
     /// Returns a node's row, and adds it if necessary.
     pub(super) fn row(&mut self, node: NodeId, now: Now) -> &mut Peer {
         self.rows.entry(node).or_insert_with(|| Peer { alive_at: now.monotonic, ..Peer::default() })

@@ -122,3 +122,14 @@ fn the_first_heartbeat_of_a_second_link_does_not_end_the_answers() {
         assert_eq!(liveness(&table, VOTER, 2), expected);
     }
 }
+
+#[test]
+fn only_the_links_of_read_replicas_in_a_large_cluster_get_more_time() {
+    let mut table = Table { fellow_hubs: [VOTER].into(), ..Table::default() };
+    for (peers, expected) in [(0, 1), (50, 1), (51, 2), (199, 4), (400, 4)] {
+        for node in 1..=peers {
+            table.row(NodeId(node), at(0));
+        }
+        assert_eq!((table.patience(VOTER), table.patience(REPLICA)), (1, expected), "{peers}");
+    }
+}
