@@ -65,7 +65,7 @@ const SECRET_MESSAGES: [&str; 21] = [
 
 /// The packages that get server stubs. A node serves the public API from its operation registry and
 /// needs only `peer`. The agent implements `decision`, and the client's tests mock the others.
-const SERVER_PACKAGES: [&str; 5] = ["cluster", "decision", "peer", "propagation", "sts"];
+const SERVER_PACKAGES: [&str; 6] = ["change", "cluster", "decision", "peer", "propagation", "sts"];
 
 /// Recursively lists the `.proto` files in a directory, sorted.
 fn proto_files(dir: &Path) -> Vec<PathBuf> {

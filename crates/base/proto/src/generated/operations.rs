@@ -10,6 +10,8 @@ pub enum DeclaredMethod {
     CreateSink,
     DeleteSink,
     ResumeSinks,
+    ApplyChangeSet,
+    Watch,
     DescribeCluster,
     RegisterNode,
     ChangeVoters,
@@ -157,6 +159,12 @@ macro_rules! with_declaration {
     (ResumeSinks, $callback:ident, $handler:path) => {
         $callback!("/tidegate.audit.v1.AuditService/ResumeSinks", "audit", unary $handler, Tidegate, ResumeSinks, Write)
     };
+    (ApplyChangeSet, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.change.v1.ChangeService/ApplyChangeSet", "change", unary $handler, Tidegate, ApplyChangeSet, Write, ChangeSet, CustomAuthorization, OmitResponse)
+    };
+    (Watch, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.change.v1.ChangeService/Watch", "change", streaming $handler, Tidegate, Watch, Read, UnsignedPayload)
+    };
     (DescribeCluster, $callback:ident, $handler:path) => {
         $callback!("/tidegate.cluster.v1.ClusterService/DescribeCluster", "cluster", unary $handler, Tidegate, DescribeCluster, Read, Status)
     };
@@ -218,7 +226,7 @@ macro_rules! with_declaration {
         $callback!("/tidegate.compliance.v1.ControlService/PreviewControls", "compliance", unary $handler, Tidegate, PreviewControls, Read, Expensive(Reports))
     };
     (SetControls, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.ControlService/SetControls", "compliance", unary $handler, Tidegate, SetControls, Write)
+        $callback!("/tidegate.compliance.v1.ControlService/SetControls", "compliance", unary $handler, Tidegate, SetControls, Write, Step)
     };
     (GetControlMinimum, $callback:ident, $handler:path) => {
         $callback!("/tidegate.compliance.v1.ControlService/GetControlMinimum", "compliance", unary $handler, Tidegate, GetControlMinimum, Read)
@@ -230,13 +238,13 @@ macro_rules! with_declaration {
         $callback!("/tidegate.compliance.v1.ControlService/SetControlMinimum", "compliance", unary $handler, Tidegate, SetControlMinimum, Write)
     };
     (CreateControlException, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.ControlService/CreateControlException", "compliance", unary $handler, Tidegate, CreateControlException, Write)
+        $callback!("/tidegate.compliance.v1.ControlService/CreateControlException", "compliance", unary $handler, Tidegate, CreateControlException, Write, Step)
     };
     (ListControlExceptions, $callback:ident, $handler:path) => {
         $callback!("/tidegate.compliance.v1.ControlService/ListControlExceptions", "compliance", unary $handler, Tidegate, ListControlExceptions, Read)
     };
     (DeleteControlException, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.ControlService/DeleteControlException", "compliance", unary $handler, Tidegate, DeleteControlException, Write)
+        $callback!("/tidegate.compliance.v1.ControlService/DeleteControlException", "compliance", unary $handler, Tidegate, DeleteControlException, Write, Step)
     };
     (ListInactiveIdentities, $callback:ident, $handler:path) => {
         $callback!("/tidegate.compliance.v1.InactivityService/ListInactiveIdentities", "compliance", unary $handler, Tidegate, ListInactiveIdentities, Read, Expensive(Reports))
@@ -275,16 +283,16 @@ macro_rules! with_declaration {
         $callback!("/tidegate.compliance.v1.AccessReviewService/PutAccessReviewSchedule", "compliance", unary $handler, Tidegate, PutAccessReviewSchedule, Write)
     };
     (DisableUser, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.UserStatusService/DisableUser", "compliance", unary $handler, Tidegate, DisableUser, Write, Revocation)
+        $callback!("/tidegate.compliance.v1.UserStatusService/DisableUser", "compliance", unary $handler, Tidegate, DisableUser, Write, Revocation, Step)
     };
     (EnableUser, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.UserStatusService/EnableUser", "compliance", unary $handler, Tidegate, EnableUser, Write)
+        $callback!("/tidegate.compliance.v1.UserStatusService/EnableUser", "compliance", unary $handler, Tidegate, EnableUser, Write, Step)
     };
     (UpdateUserStatus, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.UserStatusService/UpdateUserStatus", "compliance", unary $handler, Tidegate, UpdateUserStatus, Write)
+        $callback!("/tidegate.compliance.v1.UserStatusService/UpdateUserStatus", "compliance", unary $handler, Tidegate, UpdateUserStatus, Write, Step)
     };
     (SetUserMfaRequirement, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.compliance.v1.UserStatusService/SetUserMfaRequirement", "compliance", unary $handler, Tidegate, SetUserMfaRequirement, Write)
+        $callback!("/tidegate.compliance.v1.UserStatusService/SetUserMfaRequirement", "compliance", unary $handler, Tidegate, SetUserMfaRequirement, Write, Step)
     };
     (GetUserStatus, $callback:ident, $handler:path) => {
         $callback!("/tidegate.compliance.v1.UserStatusService/GetUserStatus", "compliance", unary $handler, Tidegate, GetUserStatus, Read)
@@ -308,7 +316,7 @@ macro_rules! with_declaration {
         $callback!("/tidegate.decision.v1.DecisionService/PlanResources", "decision", unary $handler, Tidegate, PlanResources, Decision, UnsignedPayload)
     };
     (PutServiceDefinition, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.definition.v1.DefinitionService/PutServiceDefinition", "definition", unary $handler, Tidegate, PutServiceDefinition, Write)
+        $callback!("/tidegate.definition.v1.DefinitionService/PutServiceDefinition", "definition", unary $handler, Tidegate, PutServiceDefinition, Write, Step)
     };
     (GetServiceDefinition, $callback:ident, $handler:path) => {
         $callback!("/tidegate.definition.v1.DefinitionService/GetServiceDefinition", "definition", unary $handler, Tidegate, GetServiceDefinition, Read)
@@ -317,7 +325,7 @@ macro_rules! with_declaration {
         $callback!("/tidegate.definition.v1.DefinitionService/ListServiceDefinitions", "definition", unary $handler, Tidegate, ListServiceDefinitions, Read)
     };
     (DeleteServiceDefinition, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.definition.v1.DefinitionService/DeleteServiceDefinition", "definition", unary $handler, Tidegate, DeleteServiceDefinition, Write)
+        $callback!("/tidegate.definition.v1.DefinitionService/DeleteServiceDefinition", "definition", unary $handler, Tidegate, DeleteServiceDefinition, Write, Step)
     };
     (Follow, $callback:ident, $handler:path) => {
         $callback!("/tidegate.follower.v1.FollowerService/Follow", "follower", bidirectional $handler, Tidegate, Follow, Read, UnsignedPayload, StreamingInput)
@@ -365,10 +373,10 @@ macro_rules! with_declaration {
         $callback!("/tidegate.iam.v1.AccountService/ImportAccessKey", "iam", unary $handler, Tidegate, ImportAccessKey, Write)
     };
     (ImportHardwareToken, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.IamService/ImportHardwareToken", "iam", unary $handler, Tidegate, ImportHardwareToken, Write)
+        $callback!("/tidegate.iam.v1.IamService/ImportHardwareToken", "iam", unary $handler, Tidegate, ImportHardwareToken, Write, Step)
     };
     (DeleteHardwareToken, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.IamService/DeleteHardwareToken", "iam", unary $handler, Tidegate, DeleteHardwareToken, Write)
+        $callback!("/tidegate.iam.v1.IamService/DeleteHardwareToken", "iam", unary $handler, Tidegate, DeleteHardwareToken, Write, Step)
     };
     (GetSignInProfile, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.SignInService/GetSignInProfile", "iam", unary $handler, Tidegate, GetSignInProfile, Read)
@@ -377,28 +385,28 @@ macro_rules! with_declaration {
         $callback!("/tidegate.iam.v1.SignInService/ListSessions", "iam", unary $handler, Tidegate, ListSessions, Read)
     };
     (RevokeSessions, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.SignInService/RevokeSessions", "iam", unary $handler, Tidegate, RevokeSessions, Write, Revocation)
+        $callback!("/tidegate.iam.v1.SignInService/RevokeSessions", "iam", unary $handler, Tidegate, RevokeSessions, Write, Revocation, Step)
     };
     (UnlockUser, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.SignInService/UnlockUser", "iam", unary $handler, Tidegate, UnlockUser, Write)
+        $callback!("/tidegate.iam.v1.SignInService/UnlockUser", "iam", unary $handler, Tidegate, UnlockUser, Write, Step)
     };
     (SetRootPassword, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.SignInService/SetRootPassword", "iam", unary $handler, Tidegate, SetRootPassword, Write)
     };
     (CancelRootRecovery, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.SignInService/CancelRootRecovery", "iam", unary $handler, Tidegate, CancelRootRecovery, Write)
+        $callback!("/tidegate.iam.v1.SignInService/CancelRootRecovery", "iam", unary $handler, Tidegate, CancelRootRecovery, Write, Step)
     };
     (GetSignInSettings, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.SignInService/GetSignInSettings", "iam", unary $handler, Tidegate, GetSignInSettings, Read)
     };
     (SetSignInRules, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.SignInService/SetSignInRules", "iam", unary $handler, Tidegate, SetSignInRules, Write)
+        $callback!("/tidegate.iam.v1.SignInService/SetSignInRules", "iam", unary $handler, Tidegate, SetSignInRules, Write, Step)
     };
     (PutSignInProvider, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.SignInService/PutSignInProvider", "iam", unary $handler, Tidegate, PutSignInProvider, Write)
     };
     (DeleteSignInProvider, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.iam.v1.SignInService/DeleteSignInProvider", "iam", unary $handler, Tidegate, DeleteSignInProvider, Write)
+        $callback!("/tidegate.iam.v1.SignInService/DeleteSignInProvider", "iam", unary $handler, Tidegate, DeleteSignInProvider, Write, Step)
     };
     (DescribeMembership, $callback:ident, $handler:path) => {
         $callback!("/tidegate.membership.v1.MembershipService/DescribeMembership", "membership", unary $handler, Tidegate, DescribeMembership, Read, Status)
@@ -506,13 +514,13 @@ macro_rules! with_declaration {
         $callback!("/tidegate.resource.v1.ResourceService/ListResources", "resource", unary $handler, Tidegate, ListResources, Read, Delegated, Lookup)
     };
     (RegisterInstance, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.workload.v1.InstanceService/RegisterInstance", "workload", unary $handler, Tidegate, RegisterInstance, Write)
+        $callback!("/tidegate.workload.v1.InstanceService/RegisterInstance", "workload", unary $handler, Tidegate, RegisterInstance, Write, Step)
     };
     (ListInstances, $callback:ident, $handler:path) => {
         $callback!("/tidegate.workload.v1.InstanceService/ListInstances", "workload", unary $handler, Tidegate, ListInstances, Read)
     };
     (DeregisterInstance, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.workload.v1.InstanceService/DeregisterInstance", "workload", unary $handler, Tidegate, DeregisterInstance, Write, Revocation)
+        $callback!("/tidegate.workload.v1.InstanceService/DeregisterInstance", "workload", unary $handler, Tidegate, DeregisterInstance, Write, Revocation, Step)
     };
     (GetRoleCredentials, $callback:ident, $handler:path) => {
         $callback!("/tidegate.workload.v1.WorkloadService/GetRoleCredentials", "workload", unary $handler, Tidegate, GetRoleCredentials, Session, Unsigned, AuditedAsRead)
@@ -559,6 +567,17 @@ impl Operation for crate::audit::v1::DeleteSinkRequest {
 impl Operation for crate::audit::v1::ResumeSinksRequest {
     const PATH: &str = "/tidegate.audit.v1.AuditService/ResumeSinks";
     type Response = crate::audit::v1::ResumeSinksResponse;
+    fn request_id(&mut self) -> Option<&mut String> {
+        Some(&mut self.request_id)
+    }
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.metadata.as_ref()?.token.as_str())
+    }
+}
+
+impl Operation for crate::change::v1::ApplyChangeSetRequest {
+    const PATH: &str = "/tidegate.change.v1.ChangeService/ApplyChangeSet";
+    type Response = crate::change::v1::ApplyChangeSetResponse;
     fn request_id(&mut self) -> Option<&mut String> {
         Some(&mut self.request_id)
     }

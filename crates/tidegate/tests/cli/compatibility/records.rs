@@ -15,8 +15,8 @@ use tidegate_store::NodeStore;
 use super::fixture::release_dir;
 
 /// Kinds that no release has written in production mode. Only a development cluster imports an
-/// `AwsPolicy`.
-const UNRELEASED: &[&str] = &["AwsPolicy"];
+/// `AwsPolicy`, and the others are newer than the last release.
+const UNRELEASED: &[&str] = &["AwsPolicy", "Touched", "Unregistered", "node-local WatchLease"];
 
 /// Lists the variants of a key with the types of their values. A new variant must be added here.
 macro_rules! kinds {
@@ -71,6 +71,8 @@ kinds! {
     SigningKey => record::SigningKey,
     Roster => record::SignedRoster,
     Registration => registered_resource::Registration,
+    Touched => record::Edge,
+    Unregistered => record::Edge,
 }
 
 kinds! {
@@ -80,6 +82,7 @@ kinds! {
     LastUsed => node_local::LastUsed,
     UsageCheckpoint => node_local::UsageCheckpoint,
     FollowerReport => node_local::FollowerReport,
+    WatchLease => node_local::WatchLease,
 }
 
 /// Returns the kinds that some fixture must have. Each kind of resource counts separately.
