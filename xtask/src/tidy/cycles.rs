@@ -24,7 +24,16 @@ pub(super) struct Exception {
 pub(super) const EXCEPTIONS: &[Exception] = &[
     Exception {
         directory: "crates/replication/consensus",
-        modules: &["durability", "history", "machine", "stored", "types", "wire"],
+        modules: &[
+            "durability",
+            "entry_rows",
+            "history",
+            "machine",
+            "stored",
+            "tail",
+            "types",
+            "wire",
+        ],
         justification: "openraft's type configuration names the state machine's snapshot type, \
             which every other module is generic over; `history` also reads the state machine's \
             applied position",

@@ -4,7 +4,7 @@
 //! those positions, and an [`Update`] turns them into the [`Change`]s that lead to one view.
 
 mod directory;
-mod token;
+pub(crate) mod token;
 mod update;
 
 use tidegate_base::AccountId;

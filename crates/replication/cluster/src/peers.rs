@@ -265,8 +265,8 @@ impl Peers {
         is_changed
     }
 
-    fn patience(&self, node: NodeId) -> u32 {
-        self.table.lock().patience(node)
+    fn timeout_factor(&self, node: NodeId) -> u32 {
+        self.table.lock().timeout_factor(node)
     }
 
     fn address(&self, node: NodeId) -> Option<PeerAddress> {

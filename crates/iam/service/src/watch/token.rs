@@ -17,7 +17,7 @@ const PREFIX: &str = "w1.";
 const PURPOSE: &str = "watch token v1";
 
 #[derive(Clone, PartialEq, Message)]
-struct Position {
+pub(crate) struct WatchPositionV1 {
     #[prost(bytes = "vec", tag = "1")]
     origin: Vec<u8>,
     #[prost(uint64, tag = "2")]
@@ -25,14 +25,14 @@ struct Position {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Payload {
+pub(crate) struct WatchTokenV1 {
     #[prost(string, tag = "1")]
     cluster: String,
     /// `None` for all accounts.
     #[prost(uint64, optional, tag = "2")]
     account: Option<u64>,
     #[prost(message, repeated, tag = "3")]
-    positions: Vec<Position>,
+    positions: Vec<WatchPositionV1>,
     #[prost(uint64, tag = "4")]
     epoch: u64,
     #[prost(uint64, tag = "5")]
@@ -173,11 +173,11 @@ impl WatchToken {
 
     /// Encodes and authenticates the token for a client of `cluster`.
     pub fn encode(&self, key: &ClusterKey, cluster: &str) -> String {
-        let positions = self.positions.iter().map(|(origin, sequence)| Position {
+        let positions = self.positions.iter().map(|(origin, sequence)| WatchPositionV1 {
             origin: origin.to_bytes().to_vec(),
             sequence: *sequence,
         });
-        let payload = Payload {
+        let payload = WatchTokenV1 {
             cluster: cluster.to_owned(),
             account: account_number(self.scope),
             positions: positions.collect(),
@@ -210,14 +210,14 @@ impl WatchToken {
             return Ok(None);
         }
         let bytes = Mac::new(key, PURPOSE).decode(signed).map_err(|_| malformed())?;
-        let payload = Payload::decode(bytes.as_slice()).map_err(|_| malformed())?;
+        let payload = WatchTokenV1::decode(bytes.as_slice()).map_err(|_| malformed())?;
         if payload.cluster != cluster {
             return Err(malformed());
         }
         if payload.account != account_number(scope) {
             return Err(invalid("it belongs to a feed of other accounts"));
         }
-        let position = |p: &Position| Some((Origin::from_bytes(&p.origin)?, p.sequence));
+        let position = |p: &WatchPositionV1| Some((Origin::from_bytes(&p.origin)?, p.sequence));
         let positions: Option<_> = payload.positions.iter().map(position).collect();
         Ok(Some(Self {
             scope,

@@ -120,7 +120,7 @@ impl Peers {
         address: &PeerAddress,
     ) -> Option<PeerServiceClient<transport::Channel>> {
         delay_unary(&self.faults, &self.ends(&address.region)).await.then_some(())?;
-        let channel = self.dialer.channel(to, &address.address, self.patience(to)).await;
+        let channel = self.dialer.channel(to, &address.address, self.timeout_factor(to)).await;
         channel.ok().map(PeerServiceClient::new)
     }
 

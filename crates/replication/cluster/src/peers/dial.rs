@@ -141,14 +141,15 @@ fn user_agent(view: &View, key_ids: &[u32]) -> String {
 
 impl Dialer {
     /// Returns the result of the first attempt that does not time out.
-    async fn dial(&self, node: NodeId, address: &str, patience: u32) -> io::Result<BoxedIo> {
+    async fn dial(&self, node: NodeId, address: &str, timeout_factor: u32) -> io::Result<BoxedIo> {
         let in_handshake = AtomicBool::new(false);
         let mut attempts = FuturesUnordered::new();
         loop {
             // A slow handshake means that the peer is busy, and another one would add to its load.
             if !in_handshake.load(Ordering::Relaxed) {
                 let attempt = self.attempt(node, address, &in_handshake);
-                attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT.get() * patience, attempt));
+                attempts
+                    .push(tokio::time::timeout(ATTEMPT_TIMEOUT.get() * timeout_factor, attempt));
             }
             let next_attempt = tokio::time::sleep(ATTEMPT_INTERVAL);
             tokio::pin!(next_attempt);
@@ -214,24 +215,25 @@ impl Dialer {
     }
 
     /// Opens an HTTP/2 connection to the node that should be at `address`. The timeouts are
-    /// multiplied by `patience`.
+    /// multiplied by `timeout_factor`.
     pub(crate) async fn channel(
         &self,
         node: NodeId,
         address: &str,
-        patience: u32,
+        timeout_factor: u32,
     ) -> Result<Channel, tonic::transport::Error> {
         let dialer = self.clone();
         let address = address.to_owned();
         let connector = service_fn(move |_: Uri| {
             let (dialer, address) = (dialer.clone(), address.clone());
-            Box::pin(async move { dialer.dial(node, &address, patience).await.map(TokioIo::new) })
-                as BoxFuture<io::Result<TokioIo<BoxedIo>>>
+            Box::pin(
+                async move { dialer.dial(node, &address, timeout_factor).await.map(TokioIo::new) },
+            ) as BoxFuture<io::Result<TokioIo<BoxedIo>>>
         });
         let agent = user_agent(&self.views.load(), &self.key_ids);
         let endpoint = Endpoint::from_static("http://peer").user_agent(agent)?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT.get() * patience)
+            .connect_timeout(CONNECT_TIMEOUT.get() * timeout_factor)
             .http2_keep_alive_interval(KEEP_ALIVE.get())
             .keep_alive_timeout(KEEP_ALIVE.get())
             .keep_alive_while_idle(true)

@@ -133,8 +133,8 @@ impl Peers {
                 let mut random = [0];
                 self.dialer.platform.entropy(&mut random);
                 // A slow attempt counts toward the delay.
-                let next =
-                    started + delay(failures, u8::from_le_bytes(random)) * self.patience(node);
+                let next = started
+                    + delay(failures, u8::from_le_bytes(random)) * self.timeout_factor(node);
                 sleep_until(next.max(Instant::now() + FAILURE_NOTICE)).await;
                 failures = failures.saturating_add(1);
             } else {
@@ -165,13 +165,14 @@ impl Peers {
 
     /// Opens a link and runs it. Fails unless it has lasted, or was closed because it was idle.
     async fn dial(self: &Arc<Self>, node: NodeId, address: &PeerAddress) -> Result<(), Status> {
-        let connection = self.dialer.channel(node, &address.address, self.patience(node)).await;
+        let connection =
+            self.dialer.channel(node, &address.address, self.timeout_factor(node)).await;
         let connection = connection.map_err(|error| Status::from_error(error.into()))?;
         let mut client =
             PeerServiceClient::new(connection).max_decoding_message_size(PEER_MESSAGE_MAX);
         let (link, faulty) = Link::new(Arc::clone(&self.faults), self.ends(&address.region));
         let requests = link.packets(self.hello()).map(|p| LinkRequest { packet: Some(p) });
-        let limit = CONNECT_TIMEOUT.get() * self.patience(node);
+        let limit = CONNECT_TIMEOUT.get() * self.timeout_factor(node);
         let handshake = async {
             let responses = timeout(limit, client.link(requests)).await;
             let responses = responses.map_err(|_| no_hello())??.into_inner();

@@ -184,7 +184,7 @@ impl Session {
     fn tick(&mut self, delay: Duration) -> Result<bool, Status> {
         check_peer(&self.peers.dialer.views.load(), &self.hello)?;
         self.silent_for = (self.silent_for + delay).min(self.received_at.elapsed());
-        if self.silent_for >= SILENCE_MAX.get() * self.peers.patience(self.node) {
+        if self.silent_for >= SILENCE_MAX.get() * self.peers.timeout_factor(self.node) {
             return Err(Status::unavailable("the peer has fallen silent"));
         }
         self.reap_handlers();

@@ -19,9 +19,9 @@ use super::link::{
     heartbeat::{Heard, SILENCE_MAX},
 };
 
-/// The number of peers for each step of [`Table::patience`], and its limit.
-const PEERS_PER_PATIENCE: usize = 50;
-const PATIENCE_MAX: u32 = 4;
+/// The number of peers for each step of [`Table::timeout_factor`], and its limit.
+const PEERS_PER_FACTOR: usize = 50;
+const TIMEOUT_FACTOR_MAX: u32 = 4;
 /// The number of round trips of which the shortest is reported.
 const ROUND_TRIPS: usize = 6;
 /// The limit on gossip messages that wait for a link to open.
@@ -244,12 +244,12 @@ pub(super) struct Table {
 impl Table {
     /// Returns the factor for the timeouts and delays that lead to a new link to `node`. A hub that
     /// is slow must not also get a handshake from every read replica every few seconds.
-    pub(super) fn patience(&self, node: NodeId) -> u32 {
-        let factor = u32::try_from(self.rows.len().div_ceil(PEERS_PER_PATIENCE));
+    pub(super) fn timeout_factor(&self, node: NodeId) -> u32 {
+        let factor = u32::try_from(self.rows.len().div_ceil(PEERS_PER_FACTOR));
         if self.fellow_hubs.contains(&node) {
             return 1;
         }
-        factor.unwrap_or(PATIENCE_MAX).clamp(1, PATIENCE_MAX)
+        factor.unwrap_or(TIMEOUT_FACTOR_MAX).clamp(1, TIMEOUT_FACTOR_MAX)
     }
 
     /// Returns a node's row, and adds it if necessary.

@@ -83,10 +83,14 @@ fn apply_change_set(
 
 /// Returns the operation that a step of a change set names, with or without its service's prefix.
 fn find_step(name: &str) -> Option<StepRoute> {
-    if let Some(route) = aws::find(Service::Iam, name.strip_prefix("iam:").unwrap_or(name)) {
+    let without_prefix = |service: Service| match name.split_once(':') {
+        Some((prefix, rest)) if prefix == service.name() => rest,
+        _ => name,
+    };
+    if let Some(route) = aws::find(Service::Iam, without_prefix(Service::Iam)) {
         return Some(StepRoute { operation: route.operation, kind: StepKind::Iam(route.handler) });
     }
-    let name = name.strip_prefix("tidegate:").unwrap_or(name);
+    let name = without_prefix(Service::Tidegate);
     let (path, route) = ROUTES.iter().find(|(_, route)| route.operation.name == name)?;
     let Handler::Unary(handler) = route.handler else { return None };
     Some(StepRoute { operation: route.operation, kind: StepKind::Rpc(path, handler) })

@@ -130,6 +130,10 @@ fn only_the_links_of_read_replicas_in_a_large_cluster_get_more_time() {
         for node in 1..=peers {
             table.row(NodeId(node), at(0));
         }
-        assert_eq!((table.patience(VOTER), table.patience(REPLICA)), (1, expected), "{peers}");
+        assert_eq!(
+            (table.timeout_factor(VOTER), table.timeout_factor(REPLICA)),
+            (1, expected),
+            "{peers}"
+        );
     }
 }
