@@ -18,7 +18,8 @@ export interface Step {
 /** The revision that an entity must have. With 0, the entity must not exist. */
 export interface Precondition {
   readonly arn: string;
-  readonly revision: bigint | number;
+  /** A number, or the `etag` of a read. */
+  readonly revision: bigint | number | string;
 }
 
 export interface ChangeSetOptions {
@@ -58,9 +59,12 @@ function toStep(step: Step) {
 function toPrecondition(precondition: Precondition) {
   wire.checkKeys("a precondition", precondition, ["arn", "revision"]);
   const { arn, revision } = precondition;
-  const isInteger = typeof revision === "bigint" || Number.isSafeInteger(revision);
-  if (!isInteger || revision < 0 || revision >= 2n ** 64n) {
-    throw invalid("revision must be an unsigned 64-bit integer");
+  const isInteger =
+    typeof revision === "string"
+      ? /^\d{1,20}$/.test(revision)
+      : typeof revision === "bigint" || Number.isSafeInteger(revision);
+  if (!isInteger || BigInt(revision) < 0n || BigInt(revision) >= 2n ** 64n) {
+    throw invalid("revision must be an unsigned 64-bit integer, or an etag");
   }
   return { arn: wire.nonEmpty("arn", arn), revision: BigInt(revision) };
 }

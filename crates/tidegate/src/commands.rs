@@ -138,7 +138,7 @@ pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> Outcome {
     if result.is_err() && env_failure::is_env(&matches) {
         environment::print_failure();
     }
-    let code = result.unwrap_or_else(|error| report::report(&error));
+    let code = result.unwrap_or_else(|error| report::report_command(&error, &globals));
     stderr::flush();
     Outcome::Exit(code)
 }
@@ -202,7 +202,7 @@ fn handles_dry_run(matches: &clap::ArgMatches) -> bool {
     }
     matches!(
         matches.subcommand().map(|(name, args)| (name, args.subcommand_name())),
-        Some(("compliance" | "service", _) | ("gateway", Some("adopt" | "import")))
+        Some(("changes" | "compliance" | "service", _) | ("gateway", Some("adopt" | "import")))
     )
 }
 

@@ -159,13 +159,22 @@ def test_read_replica_forwards_a_set_and_its_rejection(account):
 def test_preconditions(account):
     ada, bob = (f"arn:aws:iam::{account.id}:user/{name}" for name in ("ada", "bob"))
     apply(account.admin, ADA, preconditions=[Precondition(ada, 0)])
-    as_read = [Precondition(bob, 0), Precondition(ada, users(account)["ada"])]
+    as_read = [Precondition(bob, 0), Precondition(ada, str(users(account)["ada"]))]
     apply(account.admin, put_policy("ada", {"Action": "docs:Read"}), preconditions=as_read)
     for stale, index in (as_read, 1), ([Precondition(ada, 0)], 0), ([Precondition(bob, 1)], 0):
         error = rejection(account.admin, BOB, preconditions=stale)
         assert (error.reason, error.step) == ("CONCURRENT_MODIFICATION", None), error
         assert error.precondition == index
     assert "bob" not in users(account)
+
+
+def test_a_precondition_does_not_reveal_an_entity_with_the_same_name(account):
+    apply(account.admin, step("CreateUser", UserName="ada", Path="/hidden/"))
+    absent = [Precondition(f"arn:aws:iam::{account.id}:user/ADA", 0)]
+    assert rejection(account.admin, BOB, preconditions=absent).reason == "CONCURRENT_MODIFICATION"
+    error = rejection(account.user("eve", "iam:CreateUser"), BOB, preconditions=absent)
+    assert (error.reason, error.precondition) == ("ACCESS_DENIED", 0)
+    assert "hidden" not in str(error)
 
 
 def test_dry_run_is_authorized_and_returns_no_secret(account):

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import re
 import secrets
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
@@ -30,7 +31,8 @@ class Precondition:
     """The revision that an entity must have. With 0, the entity must not exist."""
 
     arn: str
-    revision: int
+    revision: int | str
+    """A number, or the `etag` of a read."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -84,6 +86,14 @@ class Reset:
 WatchEvent: TypeAlias = Changes | Checkpoint | Reset
 
 
+def _to_revision(value: object) -> int:
+    if isinstance(value, str) and re.fullmatch(r"[0-9]{1,20}", value):
+        value = int(value)
+    if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 64:
+        raise invalid("revision must be an unsigned 64-bit integer, or an etag")
+    return value
+
+
 def to_change_set(
     steps: Iterable[Step],
     preconditions: Iterable[Precondition],
@@ -100,8 +110,8 @@ def to_change_set(
             )
             request.steps.add(operation=step.operation, parameters=parameters)
         for precondition in preconditions:
-            # Unlike a keyword argument, an assignment rejects `None`.
-            request.preconditions.add(arn=precondition.arn).revision = precondition.revision
+            revision = _to_revision(precondition.revision)
+            request.preconditions.add(arn=precondition.arn, revision=revision)
     except (TypeError, ValueError) as error:
         raise invalid(f"failed to encode the change set: {error}") from error
     if len(request.steps) > _STEPS_MAX or request.ByteSize() > _BYTES_MAX:

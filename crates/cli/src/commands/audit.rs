@@ -101,7 +101,7 @@ pub struct EventFilters {
     /// Show only requests that a policy or a quarantine denied
     #[arg(long)]
     denied: bool,
-    /// Show only failures of any kind, including sign-ins, which have no error code
+    /// Show only errors, failed sign-ins and dry runs, which count as errors
     #[arg(long)]
     failed: bool,
     /// Show only write requests

@@ -378,9 +378,10 @@ pub(super) async fn run_on(
         print_dry_run(verb, &names, &response, globals)?;
         return Ok(ExitCode::SUCCESS);
     }
-    if let Some(path) = &globals.save_profile {
-        credentials::save(&mut response, &globals.profile, path)?;
-    }
+    let saved = match &globals.save_profile {
+        Some(path) => credentials::save(&mut response, &globals.profile, path),
+        None => Ok(()),
+    };
     if !print_structured(globals.output, &message_to_json(&response)?)? {
         let (list, columns) = verb.list;
         match response.get_field_by_name(list).as_deref() {
@@ -388,6 +389,8 @@ pub(super) async fn run_on(
             _ => human::print_fields(&response)?,
         }
     }
+    // A secret that was not saved has now been printed.
+    saved?;
     let token = string_field(&response, "metadata.token");
     let mut code = wait(client, token.clone(), globals).await?;
     if verb.method == migration::METHOD {

@@ -72,7 +72,7 @@ async fn apply(path: &Path, globals: &GlobalOptions) -> Result<ExitCode, BoxErro
         if file.operations().filter(|name| creates_key(name)).count() != 1 {
             return Err(usage_error("--save-profile needs exactly one CreateAccessKey step"));
         }
-        credentials::check_is_new(profile)?;
+        credentials::check_can_create(profile)?;
     }
     let request_id = globals.request_id_or_random();
     let mut set = file.to_change_set()?;
@@ -86,12 +86,13 @@ async fn apply(path: &Path, globals: &GlobalOptions) -> Result<ExitCode, BoxErro
     })?;
     let mut results = Vec::new();
     let mut lines = Vec::new();
+    let mut saved = Ok(());
     for (index, (operation, output)) in file.operations().zip(&mut applied.outputs).enumerate() {
         if let Some(profile) = &globals.save_profile
             && creates_key(operation)
             && !globals.dry_run
         {
-            credentials::save_step_output(output, &globals.profile, profile)?;
+            saved = credentials::save_step_output(output, &globals.profile, profile);
         }
         lines.push(format!("step {}: {}", index + 1, escape(operation)));
         add_field_lines("", output, &mut lines);
@@ -101,7 +102,10 @@ async fn apply(path: &Path, globals: &GlobalOptions) -> Result<ExitCode, BoxErro
     lines.push(format!("applied {count} at revision {}", applied.metadata.revision));
     let metadata = proto_to_json("tidegate.common.v1.ResponseMetadata", &applied.metadata)?;
     let json = json!({ "results": results, "metadata": metadata });
-    finish_write(&client, &json, &lines.join("\n"), Some(applied.metadata), globals).await
+    let summary = lines.join("\n");
+    let finished = finish_write(&client, &json, &summary, Some(applied.metadata), globals).await;
+    // A secret that was not saved has now been printed.
+    saved.and(finished)
 }
 
 fn creates_key(operation: &str) -> bool {

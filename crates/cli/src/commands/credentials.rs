@@ -1,11 +1,15 @@
-//! Saves returned credentials to a new profile, so that secrets are never printed.
+//! Saves returned credentials to a new profile, so that secrets need not be printed.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use prost_reflect::{DynamicMessage, Value};
+use tidegate_files::Access;
 
 use super::{BoxError, output::string_field, report::usage_error, verbs::Verb};
-use crate::profile::{self, created_key};
+use crate::{
+    files,
+    profile::{self, created_key},
+};
 
 /// The RPC of `tidegate user create`, which can also create a key.
 pub(super) const CREATE_USER: &str = "tidegate.iam.v1.IamService/CreateUser";
@@ -53,7 +57,8 @@ fn redact(message: &mut DynamicMessage, path: &str, replacement: &str) {
 ///
 /// # Errors
 ///
-/// Fails if `path` exists, since it may contain the only copy of another secret.
+/// Fails if `path` exists, since it may contain the only copy of another secret. After any failure,
+/// the response still has its secrets, and the caller must print it.
 pub(crate) fn save(
     response: &mut DynamicMessage,
     template: &Path,
@@ -63,7 +68,7 @@ pub(crate) fn save(
     let fields = CREDENTIAL_FIELDS.into_iter().find(|(_, id, ..)| field(id).is_some());
     let Some((_, id, secret, session)) = fields else { return Ok(()) };
     let key = field(id).zip(field(secret)).ok_or("the response contains no secret to save")?;
-    write_profile(key, field(session), template, path)?;
+    write_profile(key, field(session), template, path).map_err(|error| not_saved(&error))?;
     for secret in [secret, session] {
         redact(response, secret, &format!("saved to {}", path.display()));
     }
@@ -77,11 +82,15 @@ pub(super) fn save_step_output(
     path: &Path,
 ) -> Result<(), BoxError> {
     let key = created_key(output).ok_or("the response contains no secret to save")?;
-    write_profile(key, None, template, path)?;
+    write_profile(key, None, template, path).map_err(|error| not_saved(&error))?;
     if let Some(secret) = output.pointer_mut("/AccessKey/SecretAccessKey") {
         *secret = format!("saved to {}", path.display()).into();
     }
     Ok(())
+}
+
+fn not_saved(error: &BoxError) -> String {
+    format!("the credentials were created and printed, but not saved: {error}")
 }
 
 fn write_profile(
@@ -101,8 +110,8 @@ fn write_profile(
     Ok(())
 }
 
-/// Fails if `verb` returns no credentials, or if `path` exists. Call this before creating
-/// credentials, so that their secret is not lost.
+/// Fails if `verb` returns no credentials, or if `path` cannot be created. Call this before
+/// creating credentials.
 pub(crate) fn check_can_save(verb: &Verb, path: &Path) -> Result<(), BoxError> {
     let mut methods = CREDENTIAL_FIELDS.iter().map(|(method, ..)| *method).chain([CREATE_USER]);
     if methods.all(|method| method != verb.method) {
@@ -111,13 +120,44 @@ pub(crate) fn check_can_save(verb: &Verb, path: &Path) -> Result<(), BoxError> {
             verb.noun, verb.name
         )));
     }
-    check_is_new(path)
+    check_can_create(path)
 }
 
-/// Fails if `path` exists.
-pub(super) fn check_is_new(path: &Path) -> Result<(), BoxError> {
-    if path.exists() {
+/// Fails if `path` exists or cannot be created. Leaves no file behind.
+pub(super) fn check_can_create(path: &Path) -> Result<(), BoxError> {
+    if files::exists(path) {
         return Err(usage_error(format!("`{}` already exists", path.display())));
     }
+    tidegate_files::create(path, Access::Private).map_err(files::write_error(path))?;
+    fs::remove_file(path).map_err(files::write_error(path))?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn checks_that_the_file_can_be_created() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("new.toml");
+        check_can_create(&path).unwrap();
+        assert!(!path.exists());
+        check_can_create(&directory.path().join("missing/new.toml")).unwrap_err();
+        std::os::unix::fs::symlink("missing", &path).unwrap();
+        check_can_create(&path).unwrap_err();
+    }
+
+    #[test]
+    fn a_secret_that_was_not_saved_stays_in_the_output() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("missing/new.toml");
+        let key = json!({"AccessKey": {"AccessKeyId": "AKIA", "SecretAccessKey": "secret"}});
+        let mut output = key.clone();
+        let error = save_step_output(&mut output, &path, &path).unwrap_err();
+        assert!(error.to_string().contains("not saved"), "{error}");
+        assert_eq!(output, key);
+    }
 }

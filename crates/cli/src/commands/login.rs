@@ -141,7 +141,9 @@ fn profile_destination(template: &Profile, globals: &GlobalOptions) -> Result<Pa
         }
     };
     let path = std::path::absolute(globals.save_profile.clone().unwrap_or_else(default_path))?;
-    if path.exists() && profile::read(&path)?.login.is_none() {
+    if !path.exists() {
+        super::credentials::check_can_create(&path)?;
+    } else if profile::read(&path)?.login.is_none() {
         return Err(usage_error(format!("`{}` already exists", path.display())));
     }
     Ok(path)

@@ -7,7 +7,7 @@ use tidegate_proto::iam::v1::{CreateUserRequest, CreateUserResponse, GetUserRequ
 
 use super::{
     BoxError, GlobalOptions, credentials,
-    output::{notice, to_dynamic},
+    output::{notice, print, print_structured, to_dynamic},
     report::WriteError,
 };
 
@@ -73,7 +73,12 @@ pub(super) async fn create(
     let mut user = user_from_output(request, output);
     if !globals.dry_run {
         if let (Some(path), Some(key)) = (&globals.save_profile, applied.outputs.last_mut()) {
-            credentials::save_step_output(key, &globals.profile, path)?;
+            if let Err(error) = credentials::save_step_output(key, &globals.profile, path) {
+                if !print_structured(globals.output, &*key)? {
+                    print(&format!("{key:#}\n"))?;
+                }
+                return Err(error);
+            }
             notice!("saved a new access key to {}", path.display());
         }
         // The caller need not be allowed to read the user that it has created.

@@ -5,9 +5,9 @@ use std::{error::Error, fmt::Display, io, process::ExitCode};
 
 use tidegate_base::{shell::Command, text::escape};
 use tidegate_client::{AgentAddress, CallError, ClientError, RECEIVED_HOST_DETAIL};
-use tidegate_proto::common::v1::ErrorReason;
+use tidegate_proto::common::v1::{ErrorReason, consistency::Mode};
 
-use super::BoxError;
+use super::{BoxError, GlobalOptions};
 use crate::names::{NameError, Resolver};
 
 /// Exit codes, as listed in `--help`.
@@ -195,7 +195,10 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
              voters, and `tidegate cluster recover` replaces lost ones"
         }
         ErrorReason::DiskFull => "free some space on the node's disk",
-        ErrorReason::InvalidToken => "use a token issued by this cluster",
+        ErrorReason::InvalidToken => {
+            "pass the token unchanged, to the cluster that issued it; a watch token works only \
+             for the accounts that it was watching"
+        }
         ErrorReason::PositionDropped => {
             "the token's write was lost in a recovery; read again, and repeat the change if it \
              is missing"
@@ -255,14 +258,19 @@ fn call_details(error: &CallError, request_id: Option<&str>, hint: Option<&str>)
 
 /// Returns the full text and the exit code for an error.
 pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
+    describe_at(error, false)
+}
+
+/// Like [`describe`]. `is_strong` is true if the command has read with strong consistency.
+fn describe_at(error: &(dyn Error + Send + Sync + 'static), is_strong: bool) -> (String, u8) {
     if let Some(HintedError { cause, hint }) = error.downcast_ref::<HintedError>() {
-        let (text, exit_code) = describe(&**cause);
+        let (text, exit_code) = describe_at(&**cause, is_strong);
         return (text.replacen('\n', &format!("\n  {}\n", one_line(hint)), 1), exit_code);
     }
     let Some(AgentError { cause, address }) = error.downcast_ref::<AgentError>() else {
-        return describe_with(error, hint);
+        return describe_with(error, hint, is_strong);
     };
-    let (mut text, exit_code) = describe_with(&**cause, agent_hint);
+    let (mut text, exit_code) = describe_with(&**cause, agent_hint, is_strong);
     if matches!(cause.downcast_ref::<ClientError>(), Some(ClientError::Connect { .. })) {
         text += "  check that `tidegate agent` listens there, and that this user can connect\n";
     }
@@ -285,6 +293,7 @@ fn one_line(message: &str) -> String {
 fn describe_with(
     error: &(dyn Error + Send + Sync + 'static),
     hint: fn(ErrorReason) -> Option<&'static str>,
+    is_strong: bool,
 ) -> (String, u8) {
     if error.is::<clap::Error>() {
         return (error.to_string(), exit_code::USAGE);
@@ -311,8 +320,8 @@ fn describe_with(
         return (text, exit_code::ERROR);
     };
     let hint = match call.kind() {
-        // This hint suggests `--consistency`, which only reads accept.
-        ErrorReason::NoSuchEntity if write.is_some() => None,
+        // This hint suggests `--consistency strong`, which only reads accept.
+        ErrorReason::NoSuchEntity if write.is_some() || is_strong => None,
         ErrorReason::SignatureDoesNotMatch if call.detail(RECEIVED_HOST_DETAIL).is_some() => Some(
             "a proxy changed the Host header, which is signed; in nginx, add \
              `grpc_set_header Host $http_host;`",
@@ -330,11 +339,21 @@ fn describe_with(
 
 /// Prints an error and returns its exit code.
 pub fn report(error: &BoxError) -> ExitCode {
+    report_at(error, false)
+}
+
+/// Like [`report`], without suggesting an option that the command already has.
+pub fn report_command(error: &BoxError, globals: &GlobalOptions) -> ExitCode {
+    let mode = globals.consistency.0.as_ref().and_then(|consistency| consistency.mode.as_ref());
+    report_at(error, matches!(mode, Some(Mode::Strong(_))))
+}
+
+fn report_at(error: &BoxError, is_strong: bool) -> ExitCode {
     let is_broken_pipe = |e: &io::Error| e.kind() == io::ErrorKind::BrokenPipe;
     if error.downcast_ref::<io::Error>().is_some_and(is_broken_pipe) {
         return ExitCode::SUCCESS;
     }
-    let (text, exit_code) = describe(&**error);
+    let (text, exit_code) = describe_at(&**error, is_strong);
     super::output::eprint(&crate::redact::scrub_process_inputs(&text));
     ExitCode::from(exit_code)
 }
@@ -371,6 +390,7 @@ mod tests {
     fn suggests_a_consistency_mode_only_for_reads() {
         let source = call_error(tonic::Code::NotFound, "NO_SUCH_ENTITY", "false");
         assert!(describe(&source).0.contains("--consistency strong"));
+        assert!(!describe_at(&source, true).0.contains("--consistency"));
         let (text, _) = describe(&WriteError { source, request_id: "r1".to_owned() });
         assert!(!text.contains("--consistency"), "{text}");
     }

@@ -18,49 +18,70 @@ impl OperationRef {
     /// permissions boundary.
     pub fn input_object(self, object: &Map<String, Json>) -> Result<Fields, AwsError> {
         let api = self.service.api();
-        let mut input = structure(api, api.input_members(self.operation), object)?;
+        let mut input = structure(api, api.input_members(self.operation), object, "")?;
         self.validate(&mut input)?;
         Ok(input)
     }
 }
 
+/// Converts an object. `prefix` precedes the names of its members in an error.
 fn structure(
     api: &Api,
     members: &[Member],
     object: &Map<String, Json>,
+    prefix: &str,
 ) -> Result<Fields, AwsError> {
     let mut fields = Fields::new();
     for (name, json) in object {
         let member = members.iter().find(|member| member.name == *name).ok_or_else(|| {
-            AwsError::new(Code::ValidationError, format!("The parameter {name:.64} is unknown."))
+            let message = format!("The parameter {prefix}{name:.64} is unknown.");
+            AwsError::new(Code::ValidationError, message)
         })?;
         if !json.is_null() {
-            fields.set(name, input_value(api, member.shape, json, name)?);
+            fields.set(name, input_value(api, member.shape, json, &format!("{prefix}{name}"))?);
         }
     }
     Ok(fields)
 }
 
-/// Converts the value of the member `name`.
-fn input_value(api: &Api, shape: usize, json: &Json, name: &str) -> Result<Value, AwsError> {
-    let mistyped =
-        || AwsError::new(Code::ValidationError, format!("The value of {name} has the wrong type."));
-    Ok(match (&api.shape(shape).ok_or_else(mistyped)?.kind, json) {
+fn type_name(kind: &Kind) -> &'static str {
+    match kind {
+        Kind::Structure(_) | Kind::Map(..) => "an object",
+        Kind::List(_) => "a list",
+        Kind::Text => "a string",
+        Kind::Integer => "a 32-bit integer",
+        Kind::Boolean => "true or false",
+        Kind::Timestamp => "a time in ISO 8601",
+        Kind::Blob => "a string in Base64",
+    }
+}
+
+/// Converts the value at `path`, such as `Tags[0].Value`.
+fn input_value(api: &Api, shape: usize, json: &Json, path: &str) -> Result<Value, AwsError> {
+    let kind = api.shape(shape).map(|shape| &shape.kind);
+    let mistyped = || {
+        let expected = kind.map_or("omitted", type_name);
+        AwsError::new(Code::ValidationError, format!("The value of {path} must be {expected}."))
+    };
+    Ok(match (kind.ok_or_else(mistyped)?, json) {
         (Kind::Structure(members), Json::Object(object)) => {
-            Value::Structure(structure(api, members, object)?)
+            Value::Structure(structure(api, members, object, &format!("{path}."))?)
         }
         (Kind::List(item), Json::Array(items)) => {
-            let items = items.iter().map(|json| input_value(api, *item, json, name));
-            Value::List(items.collect::<Result<_, _>>()?)
+            let convert = |(index, json): (usize, &Json)| {
+                input_value(api, *item, json, &format!("{path}[{index}]"))
+            };
+            Value::List(items.iter().enumerate().map(convert).collect::<Result<_, _>>()?)
         }
         (Kind::Map(_, item), Json::Object(entries)) => {
             let entry = |(key, json): (&String, &Json)| {
-                input_value(api, *item, json, name).map(|value| (key.clone(), value))
+                let value = input_value(api, *item, json, &format!("{path}[{key:.64}]"));
+                value.map(|value| (key.clone(), value))
             };
             Value::Map(entries.iter().map(entry).collect::<Result<_, _>>()?)
         }
         (Kind::Text, Json::String(text)) => Value::Text(text.clone()),
-        (Kind::Text, Json::Object(_)) if name.ends_with("PolicyDocument") => {
+        (Kind::Text, Json::Object(_)) if path.ends_with("PolicyDocument") => {
             Value::Text(json.to_string())
         }
         (Kind::Integer, Json::Number(number)) => {
@@ -121,6 +142,13 @@ mod tests {
         let fields = input("CreateRole", &role).unwrap();
         role["AssumeRolePolicyDocument"] = json!(r#"{"Statement":[]}"#);
         assert_eq!(output_object(&fields), role);
+    }
+
+    #[test]
+    fn a_type_error_names_the_path_and_the_type() {
+        let user = json!({"UserName": "ada", "Tags": [{"Key": "cost", "Value": 1_234}]});
+        let error = input("CreateUser", &user).unwrap_err();
+        assert_eq!(error.message, "The value of Tags[0].Value must be a string.");
     }
 
     #[test]

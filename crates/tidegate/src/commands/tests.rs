@@ -134,10 +134,11 @@ fn cli_reference_is_up_to_date() {
 }
 
 #[test]
-fn dev_supports_a_dry_run_only_of_an_import() {
+fn a_dry_run_reaches_only_the_commands_that_handle_it() {
     for (line, expected) in [
         ("tidegate dev --seed a.toml --dry-run", true),
         ("tidegate --dry-run dev --import a", true),
+        ("tidegate changes apply a.yaml --dry-run", true),
         ("tidegate dev --dry-run", false),
         ("tidegate dev reset --dry-run", false),
     ] {

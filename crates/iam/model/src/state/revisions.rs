@@ -23,23 +23,33 @@ impl AccountState {
     /// Returns the revision at which the entity with exactly this ARN last changed, or `None` if
     /// there is no such entity.
     pub fn entity_revision(&self, arn: &str) -> Option<u64> {
+        let (stored, revision) = self.resolve_entity(arn)?;
+        (stored == arn).then_some(revision)
+    }
+
+    /// Returns the ARN and the revision of the entity that has the type and name in `arn`. As when
+    /// an entity is created, the path and the case of the name do not matter.
+    pub fn resolve_entity(&self, arn: &str) -> Option<(String, u64)> {
         let (resource_type, path) = ArnRef::parse(arn)?.resource.split_once('/')?;
-        if resource_type == "policy" {
-            return Some(self.policy(arn)?.revision);
-        }
-        if let Some((kind, name)) = self.find_entity_by_arn(arn) {
-            return Some(match kind {
-                EntityKind::User => self.user(name)?.revision,
-                EntityKind::Group => self.group(name)?.revision,
-                EntityKind::Role => self.role(name)?.revision,
-            });
-        }
-        let (kind, ..) = RESOURCES.into_iter().find(|(_, known, _)| *known == resource_type)?;
-        // An OIDC provider's name is a URL, and an MFA device's name includes its path.
-        let has_slashes = matches!(kind, ResourceKind::OidcProvider | ResourceKind::MfaDevice);
-        let name = if has_slashes { path } else { path.rsplit('/').next()? };
-        let found = self.resource(kind, name)?;
-        (kind.arn(self, &found.value.path, &found.value.name) == arn).then_some(found.revision)
+        let name = path.rsplit('/').next()?;
+        Some(match resource_type {
+            "user" => (self.entity_arn(EntityKind::User, name), self.user(name)?.revision),
+            "group" => (self.entity_arn(EntityKind::Group, name), self.group(name)?.revision),
+            "role" => (self.entity_arn(EntityKind::Role, name), self.role(name)?.revision),
+            "policy" => {
+                let policy = self.policy_by_name(name)?;
+                (self.policy_arn(&policy.meta), policy.revision)
+            }
+            _ => {
+                let (kind, ..) =
+                    RESOURCES.into_iter().find(|(_, known, _)| *known == resource_type)?;
+                // An OIDC provider's name is a URL, and an MFA device's name includes its path.
+                let has_slashes =
+                    matches!(kind, ResourceKind::OidcProvider | ResourceKind::MfaDevice);
+                let found = self.resource(kind, if has_slashes { path } else { name })?;
+                (kind.arn(self, &found.value.path, &found.value.name), found.revision)
+            }
+        })
     }
 
     /// Returns the action that reads the entity with this ARN, whether or not it exists. Returns

@@ -239,8 +239,22 @@ impl Plan {
         })?;
         let (service, operation) = action.split_once(':').unwrap_or_default();
         check_session(&caller.reference, service, operation)?;
-        let permission = RequiredPermission::new(action, TargetResource::by_arn(account, arn));
-        check_permissions(&caller, &[permission])?;
+        let check_read = |arn: &str| {
+            let permission = RequiredPermission::new(action, TargetResource::by_arn(account, arn));
+            check_permissions(&caller, &[permission])
+        };
+        // The revision 0 is about the name, which an entity with another ARN can have.
+        let resolved = account.resolve_entity(arn).filter(|_| precondition.revision == 0);
+        let target = resolved.as_ref().map_or(arn.as_str(), |(stored, _)| stored.as_str());
+        match check_read(target) {
+            // The denial must not reveal the other ARN.
+            Err(error) if target != arn.as_str() && error.reason == Reason::AccessDenied => {
+                check_read(arn.as_str())?;
+                let message = format!("You are not authorized to perform {action} on {arn}.");
+                return Err(ServiceError::new(Reason::AccessDenied, message));
+            }
+            result => result?,
+        }
         Ok(precondition.check(account, DRY_RUN_INDEX)?)
     }
 

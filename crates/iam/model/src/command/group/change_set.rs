@@ -33,7 +33,7 @@ messages! {
     /// Requires that an entity has not changed since a revision.
     Precondition {
         arn: String = (string, tag = "1");
-        /// 0 requires that the entity does not exist.
+        /// 0 requires that no entity of the type has the name, with any path and in any case.
         revision: u64 = (uint64, tag = "2");
     }
 }
@@ -47,8 +47,9 @@ impl Precondition {
     pub fn check(&self, account: &AccountState, next: u64) -> Result<(), Rejection> {
         let Self { arn, revision } = self;
         let problem = match account.entity_revision(arn) {
-            None if *revision == 0 => return Ok(()),
-            None => "does not exist".to_owned(),
+            None if *revision != 0 => "does not exist".to_owned(),
+            None if account.resolve_entity(arn).is_none() => return Ok(()),
+            None => "exists with another path or case".to_owned(),
             Some(_) if *revision == 0 => "exists".to_owned(),
             Some(current) if (current..next).contains(revision) => return Ok(()),
             Some(current) => format!("has the revision {current}, the request has {revision}"),

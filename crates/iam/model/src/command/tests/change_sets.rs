@@ -203,6 +203,10 @@ fn a_precondition_notices_policies_and_memberships() {
         assert!(holds(&mut world, resource, changed));
     }
     assert!(holds(&mut world, "user/b", 0));
+    assert!(holds(&mut world, "role/a", 0));
+    for resource in ["user/A", "user/x/a", "group/x/G"] {
+        assert!(!holds(&mut world, resource, 0), "{resource}");
+    }
     for (resource, revision) in [("user/a", 0), ("user/b", 1), ("user/a", u64::MAX)] {
         assert!(!holds(&mut world, resource, revision));
     }
