@@ -62,7 +62,7 @@ class ClientCluster(Cluster):
         """Creates the principals, and sets `service_keys` to the key that clients sign with."""
         self.iam = iam = self.client("iam", path="/read-your-writes")
         writes = ["iam:CreateAccessKey", "iam:CreateUser", "iam:PutUserPolicy"]
-        actions = ["tidegate:*", *writes, "docs:Administer"]
+        actions = ["tidegate:*", *writes, "iam:GetUser", "docs:Administer"]
         service = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
         for name, statements in (CASES["users"] | {"service": service}).items():
             iam.create_user(UserName=name)

@@ -1,7 +1,7 @@
 //! Commits a change set: stages its steps, proposes them as one command, and finishes their
 //! handlers and audit records with the outcome.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use serde_json::Value;
@@ -31,6 +31,8 @@ use crate::{
 
 /// The number of steps that finish before other requests get a turn on the thread.
 const STEPS_PER_TURN: usize = 64;
+/// How long a set waits for its Raft group to reach the apply version that it needs.
+const APPLY_VERSION_WAIT: Duration = Duration::from_secs(5);
 
 impl Context {
     /// Applies a change set to the caller's account, and waits until this node serves it. Returns
@@ -42,7 +44,7 @@ impl Context {
         &self,
         input: ChangeSetInput,
     ) -> Result<Vec<Value>, ApiError> {
-        self.wait_for_apply_version(self.caller()?.group).await;
+        self.wait_for_apply_version(self.caller()?.group).await?;
         let plan = Arc::new(self.plan(input)?);
         let mut retries = 0..GUARDRAIL_RETRIES;
         loop {
@@ -71,10 +73,17 @@ impl Context {
     }
 
     /// Gives a new Raft group a moment to reach the apply version that has change sets.
-    async fn wait_for_apply_version(&self, group: GroupId) {
+    async fn wait_for_apply_version(&self, group: GroupId) -> Result<(), ServiceError> {
         let views = &self.api.cluster.views;
         let raised = views.wait_until(|view| view.apply_version(group) >= SAFE_DEFAULTS_VERSION);
-        let _is_raised = tokio::time::timeout(self.remaining() / 2, raised).await.is_ok();
+        let wait = APPLY_VERSION_WAIT.min(self.remaining() / 2);
+        tokio::time::timeout(wait, raised).await.map(drop).map_err(|_| {
+            let message = format!(
+                "Change sets need apply version {SAFE_DEFAULTS_VERSION}. Try again when the \
+                 cluster's upgrade has finished."
+            );
+            ServiceError::new(Reason::ValidationError, message)
+        })
     }
 
     fn plan(&self, input: ChangeSetInput) -> Result<Plan, ServiceError> {
