@@ -8,13 +8,15 @@
 //! incremental updates. Each vector is expanded from a record's SHA-256, so a forger cannot choose
 //! it, and the collision resistance of the whole is that of SHA-256: 128 bits.
 
-use chacha20::ChaCha20Rng;
-use rand::{Rng, SeedableRng};
+use chacha20::{ChaChaCore, R20, rand_core::block::Generator as _, variants::Legacy};
+use rand::SeedableRng as _;
 
 use crate::{Record, Stamp, sha256};
 
 /// Number of 16-bit elements in the vector.
 const ELEMENTS: usize = 1_024;
+/// Number of 32-bit keystream words that the cipher generates at once.
+const BATCH_WORDS: usize = 64;
 
 /// The element-wise sum, modulo 2^16, of a 2 KiB hash of each live record.
 ///
@@ -50,10 +52,17 @@ impl SetHash {
     /// with the seed as key and a zero nonce, read as little-endian elements.
     fn update(&mut self, record: &Record, combine: impl Fn(u16, u16) -> u16) {
         let Some(value) = &record.value else { return };
-        let mut keystream = [0; 2 * ELEMENTS];
-        ChaCha20Rng::from_seed(seed(record, value)).fill_bytes(&mut keystream);
-        for (element, bytes) in self.elements.iter_mut().zip(keystream.as_chunks().0) {
-            *element = combine(*element, u16::from_le_bytes(*bytes));
+        // `ChaCha20Rng` would copy each word separately, which costs more than generating it.
+        let mut cipher = ChaChaCore::<R20, Legacy>::from_seed(seed(record, value));
+        let mut words = [0_u32; BATCH_WORDS];
+        let (pairs, _) = self.elements.as_chunks_mut::<2>();
+        for batch in pairs.as_chunks_mut::<BATCH_WORDS>().0 {
+            cipher.generate(&mut words);
+            for ([low, high], word) in batch.iter_mut().zip(&words) {
+                let [b0, b1, b2, b3] = word.to_le_bytes();
+                *low = combine(*low, u16::from_le_bytes([b0, b1]));
+                *high = combine(*high, u16::from_le_bytes([b2, b3]));
+            }
         }
     }
 
