@@ -236,6 +236,7 @@ async fn check_captured_headers(cluster: &Cluster, client: &Client) {
             continue;
         }
         let accepts_unsigned = path == FOLLOW
+            || path.ends_with(".ChangeService/Watch")
             || path.ends_with(".GatewayService/Multiplex")
             || path.strip_prefix(DECISIONS).is_some_and(|name| UNSIGNED.contains(&name));
         let mut swapped = client.sign(path, request_for("", "s3:GetObject")).unwrap();

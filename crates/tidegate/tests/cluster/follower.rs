@@ -33,6 +33,9 @@ const ORDERS: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Action":"shop:Refund","Resource":"*","Condition":{
         "IpAddress":{"aws:SourceIp":"10.0.0.0/8"},
         "DateGreaterThan":{"aws:CurrentTime":"2020-01-01T00:00:00Z"}}},
+    {"Effect":"Allow","Action":"shop:Search","Resource":"*","Condition":{
+        "StringLike":{"shop:Query":"x*"},"StringNotLike":{"shop:Query":"y*"},
+        "StringNotEquals":{"shop:Query":"y"},"StringNotEqualsIgnoreCase":{"shop:Query":"y"}}},
     {"Effect":"Allow","Action":"shop:Review","Resource":"*","Condition":{
         "StringEquals":{"aws:PrincipalTag/tier":"gold"}}}]}"#;
 const DENY_SECRETS: &str = r#"{"Version":"2012-10-17",
@@ -137,9 +140,10 @@ fn local_requests() -> Vec<(AuthorizationRequest, Effect)> {
 /// Returns requests that only a node can decide.
 fn remote_requests() -> Vec<AuthorizationRequest> {
     let foreign_role = "arn:aws:iam::000000000002:role/other";
-    // The work for a context is quadratic in its keys.
-    let context = (0..512).map(|n| ContextEntry { key: format!("shop:{n}"), values: Vec::new() });
-    let expensive = AuthorizationRequest { context: context.collect(), ..get_order() };
+    // Each of the four conditions reads the whole value.
+    let query = ContextEntry { key: "shop:Query".to_owned(), values: vec!["x".repeat(300_000)] };
+    let expensive =
+        AuthorizationRequest { context: vec![query], ..request(ADA, "shop:Search", ORDER) };
     vec![
         request("caller:AAAA", "shop:GetOrder", ORDER),
         AuthorizationRequest {

@@ -21,7 +21,6 @@ use crate::{
         Cluster, NODES, any_authorize_request, authorize, call, create, create_user, eventually,
         status, users, users_strong,
     },
-    store_counters,
 };
 
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
@@ -94,8 +93,8 @@ async fn fill_the_only_voters_disk() {
         authorize(&client, any_authorize_request()).await.unwrap();
         assert!(acknowledged.is_subset(&users(&client, None).await.unwrap()));
     }
-    // The node must survive its background jobs failing to write.
-    store_counters::rounds(&cluster, &[2, 3, 4, 5], 2).await;
+    // The node must survive its background jobs failing to write. They run once a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(status(&cluster.profile, 1).await.is_some(), "the node serves");
 
     fs::remove_file(mounted.path.join("ballast")).unwrap();
