@@ -112,7 +112,8 @@ ECHOES = {
 # Commands, and groups of commands, that the two lists do not cover.
 OTHERS = {
     "has its own test in this file": "quarantine add, compliance review export, "
-    "compliance review verify",
+    "compliance review verify, changes apply",
+    "prints only ARNs and tokens, escaped like the outputs of `changes apply`": "changes watch",
     "prints only IDs, numbers and its own arguments": "compliance exception create, "
     "compliance review start, compliance review schedule, key create, sign-in cancel-recovery, "
     "sign-in revoke, sign-in unlock, sink resume, wait, whoami, propagation watch, recover-root, "
@@ -240,6 +241,21 @@ def test_quoted_text_is_escaped(cluster, hostile, noun):
 
 def test_message_from_a_node_is_one_line(cluster):
     assert "\\r\\nFORGED" in run(cluster, "instance", "deregister", TEXTS[0]).stderr
+
+
+def test_change_set_outputs_and_errors(cluster):
+    path = cluster.folder / "changes.json"
+    document = {"Statement": {"Effect": "Deny", "Action": "*", "Resource": "*"}}
+    parameters = {"PolicyName": "in-a-set", "PolicyDocument": document}
+    steps = [{"operation": "CreatePolicy", "parameters": parameters}]
+    for text in TEXTS:
+        parameters["Description"] = text
+        for name in ("CreatePolicy", text):
+            steps[0]["operation"] = name
+            path.write_text(json.dumps({"steps": steps}))
+            result = run(cluster, "changes", "apply", path, "--dry-run")
+            assert result.stdout or result.stderr
+            assert_inert(result.stdout)
 
 
 def test_json_and_yaml_are_lossless(cluster, hostile):
