@@ -76,9 +76,16 @@ const SILENCE_MS_MAX = 10_000;
 const RETRY_MS = { min: 50, max: 1_000 };
 /** Errors that end the watch once every node has had the chance to respond differently. */
 const REJECTIONS: ReadonlySet<Reason> = new Set([
-  ...["EXPIRED_TOKEN", "SESSION_REVOKED", "INVALID_CLIENT_TOKEN_ID", "SIGNATURE_DOES_NOT_MATCH"],
-  ...["ACCOUNT_NOT_FOUND", "REQUEST_TIME_TOO_SKEWED", "INVALID_TOKEN", "POSITION_DROPPED"],
-  ...["INTERNAL", "UNIMPLEMENTED"],
+  "EXPIRED_TOKEN",
+  "SESSION_REVOKED",
+  "INVALID_CLIENT_TOKEN_ID",
+  "SIGNATURE_DOES_NOT_MATCH",
+  "ACCOUNT_NOT_FOUND",
+  "REQUEST_TIME_TOO_SKEWED",
+  "INVALID_TOKEN",
+  "POSITION_DROPPED",
+  "INTERNAL",
+  "UNIMPLEMENTED",
 ] as const);
 
 function toEvent({ event }: pb.WatchResponse): WatchEvent {
