@@ -147,6 +147,30 @@ def test_retry_at_a_read_replica_returns_the_first_result(account):
     assert other.reason == "IDEMPOTENCY_MISMATCH"
 
 
+def test_retry_returns_a_secret_only_while_its_step_is_allowed(account):
+    eve = account.user("eve", "iam:CreateUser", "iam:CreateAccessKey", "iam:DeleteUserPolicy")
+    with_secret, without_secret = uuid.uuid4().hex, uuid.uuid4().hex
+    first = apply(eve, ADA, KEY, request_id=with_secret)
+    revoke = step("DeleteUserPolicy", UserName="eve", PolicyName="own")
+    revoked = apply(eve, BOB, revoke, request_id=without_secret)
+    assert apply(eve, BOB, revoke, request_id=without_secret).outputs == revoked.outputs
+    error = rejection(eve, ADA, KEY, request_id=with_secret)
+    assert (error.reason, error.step) == ("ENTITY_ALREADY_EXISTS", None), error
+    assert "still authorized" in error.message
+    assert first.outputs[1]["AccessKey"]["SecretAccessKey"] not in str(error)
+
+
+def test_set_cannot_return_a_secret_and_revoke_its_own_key(account):
+    create = step("CreateAccessKey", UserName="admin")
+    delete = step("DeleteAccessKey", UserName="admin", AccessKeyId=account.admin.key.id)
+    for dry_run in True, False:
+        error = rejection(account.admin, create, delete, dry_run=dry_run)
+        assert (error.reason, error.step) == ("VALIDATION_ERROR", None), error
+        assert "two change sets" in error.message
+    apply(account.admin, create)
+    apply(account.admin, delete)
+
+
 def test_read_replica_forwards_a_set_and_its_rejection(account):
     with library(account.admin, "n5") as replica:
         applied = replica.apply_change_set([ADA, put_policy("ada", {"Action": "docs:Read"})])

@@ -366,11 +366,10 @@ impl AuditRecord {
             let (code, message) = failure_of(&error);
             draft.event.fail(code, message);
         }
-        log.append(
-            &draft.event,
-            payer,
-            persisted.is_ok() && (must_persist || draft.is_in_log_entry),
-        );
+        // A permitted dry run returns outputs, so it is recorded beyond the budget for rejections.
+        let is_permitted_dry_run = draft.is_dry_run && error.is_none();
+        let is_vital = must_persist || draft.is_in_log_entry || is_permitted_dry_run;
+        log.append(&draft.event, payer, persisted.is_ok() && is_vital);
         if let Some(operation) = draft.second_operation.filter(|_| failure.is_none()) {
             log.append(&second_event(&draft.event, &operation), payer, true);
         }

@@ -241,6 +241,26 @@ impl Context {
         Ok(Authorized(()))
     }
 
+    /// Checks that the caller of a replayed step may have its secret: as for the retry of a single
+    /// write, it must still be authorized for the command.
+    pub(super) fn check_replayed_secret(
+        &self,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<(), ServiceError> {
+        let current = self.revalidated(&self.api.cluster.views.load(), caller);
+        current.and_then(|caller| authorize_command(&caller, command)).map_err(|error| {
+            // A denial would tell the client that nothing was changed.
+            let message = format!(
+                "An earlier attempt of this change set succeeded, but a retry returns the secret \
+                 of {} only to a caller who is still authorized for that step: {}",
+                self.operation().name,
+                error.message
+            );
+            ServiceError::new(Reason::EntityAlreadyExists, message)
+        })
+    }
+
     /// Authorizes and validates a command, and returns the caller as of `view`.
     pub(super) fn check_command(
         &self,

@@ -87,6 +87,7 @@ impl Context {
     }
 
     fn plan(&self, input: ChangeSetInput) -> Result<Plan, ServiceError> {
+        self.audit.admit_steps(input.steps.len())?;
         let caller = self.caller()?.clone();
         let idempotency_key = self.next_idempotency_key()?;
         let envelope = Envelope {

@@ -115,6 +115,7 @@ impl Plan {
         let now = self.api.cluster.platform.wall().0;
         let mut scratch = ScratchState::new(state, DRY_RUN_INDEX, now, &self.envelope);
         self.stage_steps(view, &mut scratch, job, staged).await?;
+        self.check_secrets_are_recoverable(view, &scratch)?;
         if self.input.is_dry_run {
             return Ok(());
         }
@@ -123,6 +124,29 @@ impl Plan {
             envelope.audit = step.cx.audit.step_entry(envelope).map_err(|e| at_step(e, index))?;
         }
         Ok(())
+    }
+
+    /// Rejects a set that returns a secret and invalidates its caller's credentials. If the
+    /// response were lost, no retry could authenticate to get the secret.
+    fn check_secrets_are_recoverable(
+        &self,
+        view: &View,
+        scratch: &ScratchState,
+    ) -> Result<(), ServiceError> {
+        if !self.input.steps.iter().any(|handler| step::returns_secret(&handler.operation())) {
+            return Ok(());
+        }
+        let group = view.group_of(self.caller.account)?;
+        let mut after = view.clone();
+        after.groups.insert(group.0, scratch.state().clone());
+        let mut caller = self.caller.clone();
+        if caller.revalidate(&after, self.api.cluster.platform.wall()).is_ok() {
+            return Ok(());
+        }
+        let message = "A change set cannot both return a secret and invalidate the credentials \
+             that sign it, because a retry could not recover the secret. Use two change sets: \
+             save the new secret, and then revoke the old credentials.";
+        Err(ServiceError::new(Reason::ValidationError, message))
     }
 
     async fn stage_steps(

@@ -29,6 +29,18 @@ pub(crate) trait StepHandler: Send + Sync {
     fn run<'a>(&'a self, cx: &'a ClusterContext) -> BoxFuture<'a, Result<Value, ApiError>>;
 }
 
+/// Returns true if the output of a step with this operation contains a secret.
+pub(super) fn returns_secret(operation: &Operation) -> bool {
+    matches!(
+        operation.name,
+        "CreateAccessKey"
+            | "CreateServiceSpecificCredential"
+            | "CreateVirtualMFADevice"
+            | "RegisterInstance"
+            | "ResetServiceSpecificCredential"
+    )
+}
+
 /// The purpose for which the handlers of a set run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pass {
@@ -150,15 +162,18 @@ impl Context {
         let view = self.command_view();
         let account = Arc::clone(view.account(caller.account)?);
         let caller = self.check_command(&view, caller, &command)?;
-        let envelope = match link.pass {
-            Pass::Stage => self.step_envelope(view, &caller, command).await?,
-            Pass::Replay => Envelope::default(),
+        let (envelope, replayed) = match link.pass {
+            Pass::Stage => (self.step_envelope(view, &caller, command).await?, None),
+            Pass::Replay => (Envelope::default(), Some(command)),
         };
         let channels = link.channels.lock().take();
         let (sender, receiver) =
             channels.ok_or_else(|| ServiceError::internal("a step can commit only once"))?;
         let _is_waiting = sender.send(envelope).is_ok();
         let reply = receiver.await.map_err(ServiceError::internal)??;
+        if let Some(command) = replayed.filter(|_| returns_secret(self.operation())) {
+            self.check_replayed_secret(&caller, &command)?;
+        }
         Ok(CommitResult { account, reply, position: None, idempotency_key: String::new() })
     }
 

@@ -11,6 +11,15 @@ use crate::{
     operation::{Flag, Kind, Service},
 };
 
+/// The nominal size of the record of a change set's step.
+const STEP_BYTES: u64 = 1 << 10;
+/// An empty daily budget refills in this time.
+const REFILL_MILLIS: u64 = 86_400_000;
+/// A caller's smallest budget, that of a credential, is this fraction (1/n) of its tenant's.
+const CREDENTIAL_FRACTION: u64 = 4;
+/// An overdrawn budget that is asked about an earlier time than this assumes a wrong clock.
+const LOOKBACK_MILLIS_MAX: u64 = 1_800_000;
+
 impl AuditRecord {
     /// Attributes the request to a caller in `account`, if the budgets of `paying` have room.
     pub(super) fn attribute(
@@ -41,6 +50,24 @@ impl AuditRecord {
     /// Returns true if the payer's daily budgets have room for the request.
     fn admits(&self, payer: Payer, identity: &Identity) -> bool {
         self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Revocation))
+    }
+
+    /// Checks that the payer's daily budgets have room for the steps of a change set. A budget
+    /// refills at a constant rate, so it has room for them if it was not empty as long ago as they
+    /// take to refill.
+    ///
+    /// # Errors
+    /// `Overloaded` if they do not.
+    pub(crate) fn admit_steps(&self, step_count: usize) -> Result<(), ServiceError> {
+        let bytes = (step_count as u64).saturating_mul(STEP_BYTES);
+        let budget_bytes = self.api.cluster.config.audit.daily_bytes_max / CREDENTIAL_FRACTION;
+        let refill_millis = bytes.saturating_mul(REFILL_MILLIS) / budget_bytes.max(1);
+        let time = self.api.audit_log.now().saturating_sub(refill_millis.min(LOOKBACK_MILLIS_MAX));
+        let is_admitted = self.with_draft(|draft| {
+            let event = &draft.event;
+            self.admits(Payer::new(event.paying_account(), &event.identity, time), &event.identity)
+        });
+        if is_admitted == Some(false) { Err(over_budget()) } else { Ok(()) }
     }
 
     /// Returns true if a gateway makes this request for its clients. The gateway's own budgets do

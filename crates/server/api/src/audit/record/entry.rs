@@ -98,8 +98,12 @@ impl AuditRecord {
 }
 
 /// Returns false for a recovery, which must always go through, and for the reservations that only
-/// accompany the actual change.
+/// accompany the actual change. A change set without steps changes nothing: it only looks for an
+/// earlier attempt, and needs no permission.
 fn carries_event(envelope: &Envelope) -> bool {
+    if let Some(Command::ChangeSet(set)) = &envelope.command {
+        return !set.steps.is_empty();
+    }
     !matches!(
         envelope.command,
         Some(
