@@ -104,6 +104,11 @@ async fn the_directory_is_raised_first_and_stops_older_followers() {
 async fn a_version_is_raised_only_once_every_voter_supports_it() {
     let mut cluster = Cluster::configured().await;
     cluster.start_all().await;
+    // A node is ready before the Raft groups without accounts have left version 1.
+    eventually("every Raft group has the current version", async || {
+        versions(&cluster.client(1).await).await == BTreeSet::from([APPLY_VERSION])
+    })
+    .await;
     let mut created = BTreeSet::new();
     for (n, node) in [4, 2, 1].into_iter().enumerate() {
         set_version(&cluster, node, TEST_VERSION);
