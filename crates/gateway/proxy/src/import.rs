@@ -1,8 +1,8 @@
 //! Creates the users, groups and policies of an import plan in an account.
 //!
-//! An import can be repeated. It changes nothing that it did not create, and does not bring back
-//! what was deleted since. Each policy, group and user is one change set. Keys cannot be part of a
-//! set, so a user has a temporary path until it has received them.
+//! An import can be repeated. It changes nothing that it did not create, and does not restore
+//! deleted entities. Each policy, group and user is created by one change set. An imported key
+//! cannot be a step, so a user has a temporary path until it has received its keys.
 
 mod steps;
 

@@ -135,8 +135,8 @@ pub enum Flag {
     /// Changes the document of a managed policy. Feeds the administrator alarm.
     ChangesPolicyDocument,
     /// A write that can be a step of a change set. Its handler commits exactly one command, to the
-    /// caller's account, and has no other effect. It must not verify a secret, because a rejection
-    /// of the set would hide the guess.
+    /// caller's account, and has no other effect. It must not verify a secret, because rejecting
+    /// the change set would discard the record of the attempt.
     Step,
     /// The request is a change set, which may exceed `limits.message_bytes_max`.
     ChangeSet,
